@@ -90,10 +90,10 @@ export function hasOtherKey(record: SinkRecord, columns: readonly string[]): boo
 
 export const STAND_IN =
   'a deletion has 0 or an empty value in "before" for a column of the target\'s key, which Debezium also writes if PostgreSQL has not logged the column; make sure that the source table has REPLICA IDENTITY FULL';
-/** Matches the JSON that Debezium gives a NOT NULL column without a value: zero, also as a decimal's bytes or as a time. */
+/** Matches the zero values, as JSON, that Debezium sends for a NOT NULL column that PostgreSQL did not log. */
 const ZERO = /^(0|false|""|"(0\.?0*|AA==|1970-01-01T00:00:00[.0]*Z)")$/;
 
-/** Whether a Debezium deletion (its `source` has a version) may hold 0 in place of an unlogged value of `columns`. */
+/** Whether this is a Debezium deletion in which one of `columns` is 0 or empty, perhaps only as a placeholder. */
 export function mayHaveStandIn(
   { record, op, before }: Change,
   columns: readonly string[],
@@ -107,8 +107,10 @@ export function mayHaveStandIn(
 }
 
 /**
- * Finds the key that a row had before a change, where the target's key has columns that the record's lacks. A key without the
- * record's columns may by now belong to a row from another partition, so it only counts if the sink `knowsOwners` of its keys.
+ * Finds the key that a row had in the target before a change, if the record's key lacks some of its
+ * columns. If the target is keyed by `email` and the records by `id`, the old email may by now
+ * belong to another id. It is then used only if the sink tracks which source row wrote each key
+ * (`knowsOwners`).
  */
 export class EarlierKeys {
   readonly #logger: ClientLogger;
@@ -136,7 +138,7 @@ export class EarlierKeys {
         "made of other columns than the records'",
         "add those of the records' key to it",
       );
-    // Without tracking which source row owns a key, a real 0 looks like Debezium's placeholder.
+    // Only warn: the 0 may be real, or Debezium's placeholder for a column that was not logged.
     if (!isOther && !this.#hasSeenStandIn && mayHaveStandIn(change, columns)) {
       this.#hasSeenStandIn = true;
       this.#logger.warn(`${STAND_IN}, or deleted rows stay`, { key: columns.join(', ') });

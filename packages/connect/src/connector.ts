@@ -17,7 +17,7 @@ export interface ConnectorContext {
   readonly directory: string;
   /** A logger that redacts secrets. Warnings also appear in `relevo connect status`. */
   readonly logger: ClientLogger;
-  /** The pipeline has `encode` for keys, so their bytes depend on a schema's version. */
+  /** Whether the pipeline encodes keys with a schema, so that a new schema version can change their bytes. */
   readonly encodesKeys?: boolean;
 }
 
@@ -59,7 +59,7 @@ export interface Source<Position = unknown> extends Connector {
   verify?(verification: SourceVerification): Promise<void>;
 }
 
-/** What the worker knows about the topic to which records for `topic` go. */
+/** Lets a source ask about its output topics. `topic` is the name that the source gives in `SourceRecord.topic`. */
 export interface SourceTopics {
   /** Returns the topic's number of partitions, or 0 if it does not exist. */
   partitionCount(topic: string): Promise<number>;
@@ -128,8 +128,9 @@ export interface SinkRecord {
 export interface SinkPartition {
   readonly topic: string;
   /**
-   * The id of the topic's timeline, under which a target stores its offsets. It changes when the topic is created again,
-   * promoted or restored. The worker then opens the earlier timelines once, without writing, to learn their `offset`.
+   * The id under which a target should store this topic's offsets. It changes when the topic is
+   * recreated, promoted from a mirror or restored, each of which starts a new "timeline". The
+   * worker then opens a writer for each earlier id, only to learn its `offset`.
    */
   readonly topicId: string;
   /** Returns the id of the timeline on which the record at `offset` was written. It is the same in every cluster. */
@@ -148,8 +149,9 @@ export interface SinkWriter<Row = unknown> {
   /** The next offset that the target needs, if it stores offsets with its rows. Reading begins there. */
   readonly offset?: number | undefined;
   /**
-   * Writes the remaining rows before `nextOffset`, if any. After a `RefusedError`, they are retried
-   * in halves to find the refused ones, so that call must write nothing, or be safe to repeat.
+   * Writes a batch, which may be empty. `nextOffset` is the offset after it. After a
+   * `RefusedError`, the worker retries each half to find the bad rows, so a refused call must write
+   * nothing, or be safe to repeat.
    */
   write(rows: readonly Row[], nextOffset: number): Promise<void>;
   /** Whether to commit now. Default: every second. */
@@ -158,9 +160,12 @@ export interface SinkWriter<Row = unknown> {
   checkpoint?(): Promise<string>;
   /** Called after each commit. If the worker dies before the call, the next `open` gets the same checkpoint. */
   committed?(checkpoint: string): Promise<void>;
-  /** For an earlier timeline, if the target stores no `offset`: finds the offset after the last record that it has. */
+  /** Returns the offset after the target's last record. Called after a failover or restore if `offset` is not set. */
   recover?(): Promise<number>;
-  /** Fences the other writers of an earlier timeline. Each later `open` of it must return `mark` as `offset`. */
+  /**
+   * After a failover or restore, blocks all writes under this old `topicId`. A writer that is
+   * opened for it later must report the number `mark` as its `offset`.
+   */
   seal?(mark: number): Promise<void>;
   close?(): Promise<void>;
 }
@@ -185,7 +190,7 @@ export interface DeliveredRange extends Pick<SinkPartition, 'topic' | 'topicId' 
   readonly from: number;
   /** The committed offset. */
   readonly until: number;
-  /** Each `topicId` under which records may have been delivered, with the offset from which the topic lacks them. */
+  /** Maps each `topicId` that the topic has had to the offset at which a failover or restore cut its records off. */
   readonly timelineEnds?: ReadonlyMap<string, number>;
 }
 

@@ -1,4 +1,4 @@
-/** Loads pipelines. Their own connectors and transforms may import the whole package, so this file is above all others. */
+/** Loads pipelines, and makes this package's API available to the user's connectors and transforms. */
 import { checkPipeline } from './check.ts';
 import { FatalError, RefusedError } from './errors.ts';
 import { pipelineTemplate } from './pipeline/kinds.ts';

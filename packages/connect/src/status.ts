@@ -18,7 +18,6 @@ export async function describePipeline(relevo: Relevo, id: string): Promise<Pipe
   return pipelineStatus(id, latest.values(), group);
 }
 
-/** Throws `error`, unless it says that a topic or a group does not exist. */
 export function unlessMissing(error: unknown): undefined {
   const code = error instanceof RelevoError && error.code;
   if (code !== 'UNKNOWN_TOPIC_OR_PARTITION' && code !== 'GROUP_ID_NOT_FOUND') throw error;

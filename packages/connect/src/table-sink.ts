@@ -39,8 +39,8 @@ export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row
   readonly deferred?: DeferredStore<Row> | undefined;
   storedOffsets(): Promise<PartitionOffsets>;
   /**
-   * Empties the target, drops the deferred records, and sets the offsets of all partitions, after which a writer at another
-   * offset cannot write. Returns false if it is too early for that.
+   * Empties the target, drops the deferred records, and stores `offsets`, which fences writers that
+   * are at other offsets. Returns false if it cannot finish yet, and must be called again.
    */
   truncate(offsets: PartitionOffsets): Promise<boolean>;
 }
@@ -58,15 +58,15 @@ export interface DeferredGroup<Row = Change> {
 }
 
 export interface ApplyOptions {
-  /** Whether to clear the rows' old unique values before writing, which breaks cycles such as a swap. */
+  /** Whether to clear the rows' old unique values first, so that two rows can swap their values. */
   readonly vacate: boolean;
-  /** A `performance.now()` deadline. After it, one refusal may count for all groups that were tried together. */
+  /** The `performance.now()` time at which to stop searching for the group at fault, and report all as refused. */
   readonly endMs?: number;
 }
 
 /** The target keeps the deferred records of all partitions of the topic. Each write is one transaction. */
 export interface DeferredStore<Row = Change> {
-  /** How many groups to give to `apply` when some are likely to be refused. */
+  /** How many keys' records to pass to one `apply` call when some are likely to be refused. */
   readonly chunkKeys: number;
   ids(): Promise<string[]>;
   read(ids: readonly string[]): Promise<StoredRecord[]>;
@@ -74,8 +74,9 @@ export interface DeferredStore<Row = Change> {
   identify(rows: readonly Row[]): Promise<unknown[]>;
   write(rows: readonly Row[], deferred: readonly StoredRecord[], nextOffset: number): Promise<void>;
   /**
-   * Writes the rows of all groups, and removes their records. Otherwise it changes nothing, and names at least one group that
-   * is refused, by its index. Returns undefined if another writer has got to one of the records first.
+   * Writes all groups' rows and deletes their deferred records, atomically. Returns the errors by
+   * group index; if there are any, nothing was written. Returns undefined if another worker has
+   * already applied one of the records.
    */
   apply(
     groups: readonly DeferredGroup<Row>[],

@@ -38,7 +38,6 @@ export function jsonOf(value: unknown): string {
   return `{${fields.map(([name, field]) => `${JSON.stringify(name)}:${jsonOf(field)}`).join()}}`;
 }
 
-/** A plain object, as `{…}` in JSON. */
 export const isObject = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' &&
   value !== null &&

@@ -56,7 +56,7 @@ export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Arra
   });
 }
 
-/** Resolves whether a Protobuf payload starts with message indexes, by looking them up in the writer's schema. */
+/** If the message indexes name nothing in the writer's schema, rereads the payload as having none (KafkaJS). */
 export const located = (payload: Payload, writer: Pick<Schema, 'recordName'>): Payload =>
   payload.unindexed === undefined || writer.recordName(payload.message) !== undefined
     ? payload
@@ -82,7 +82,6 @@ export function frameHead(id: SchemaId, message: readonly number[]): Uint8Array 
 export const framed = (id: number, { bytes, message }: Payload): Uint8Array =>
   Buffer.concat([frameHead(id, message), bytes]);
 
-/** Formats 16 bytes as a UUID. */
 export const guidOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes)
     .toString('hex')

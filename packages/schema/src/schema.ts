@@ -23,7 +23,7 @@ export interface Payload {
   readonly bytes: Uint8Array;
   /** Protobuf's message indexes, such as `[0]` for the first message of the file. The other formats have none. */
   readonly message: readonly number[];
-  /** All bytes after the id, if they may be Protobuf without message indexes. Used if `message` names no message. */
+  /** All bytes after the schema id. Used if `message` is not in the schema, as KafkaJS writes no message indexes. */
   readonly unindexed?: Uint8Array;
 }
 
@@ -41,7 +41,7 @@ export const findingText = ({ path, message }: Finding): string =>
 /** A parsed schema. The work of every method is bounded (`limits.ts`). Arguments have the same `type`. */
 export interface Schema {
   readonly type: SchemaType;
-  /** Set for an imported schema that Relevo's parser refuses. Compare such a schema only through `comparable`. */
+  /** Set if the schema was imported although Relevo's parser refuses it. Use `comparable` for compatibility checks. */
   readonly unchecked?: { readonly reason: string; readonly comparable: Schema | undefined };
   /** The text that the registry stores. It does not depend on formatting, and parses to the same text again. */
   readonly canonical: string;

@@ -20,13 +20,13 @@ export interface Forwarding {
    * output.
    */
   readonly kind: 'read' | 'derived' | 'input' | 'output';
-  /** The JSON of the record that was read, if a definition has changed it. */
+  /** The original JSON of the consumed record, if its schema's transforms or defaults changed it. */
   readonly source?: unknown;
-  /** Whether a field that equals the one in `source` is known to be no copy of it. This may be slow. */
+  /** Whether the handler sets this field to a constant, rather than copying it from its input. This may be slow. */
   readonly isConstant?: (path: readonly (string | number)[]) => boolean;
 }
 
-/** A field whose transform keeps its type, so that its value could be an input or an output. */
+/** A field that a transform changes within its type, as from cents to euros, and so might transform twice. */
 export interface Conversion {
   readonly path: string;
   readonly output: unknown;
@@ -39,17 +39,18 @@ export interface TypedSchema<In, Out = In> {
   readonly recordName: string | undefined;
   /** Throws a `PayloadError` if the value does not fit. */
   readonly encode: (value: In) => Payload;
-  /** Encodes a key for a topic without canonical keys, if those bytes can differ from `encode`'s. */
+  /** Replaces `encode` for keys in topics that do not use the canonical key form of `key-form.ts`. */
   readonly encodeAsSent?: (key: In) => Payload;
-  /** Undoes the schema's transforms on the parts of a value that were read. Only schemas with transforms have it. */
+  /** Undoes the schema's transforms on data from a consumed record, so that producing it does not repeat them. */
   readonly inputOf?: (value: unknown, from: Forwarding) => unknown;
-  /** Finds a conversion in a value that was encoded as `payload`, or that is yet to be encoded. */
+  /** Finds a field that a transform changes within its type. `payload` is the encoded value, if there is one yet. */
   readonly conversionOf?: (value: unknown, payload?: Payload) => Conversion | undefined;
   /** Whether values of Avro or Protobuf can contain a map, whose order changes the bytes. */
   readonly hasMaps?: boolean;
   /**
-   * A function that reads payloads of `writer` into this schema, or throws a `PayloadError`. For Protobuf, the texts are
-   * serialized descriptors. Plain JSON has no writer, and `onDropped` hears of the first property that is dropped from it.
+   * Returns a function that decodes payloads of the schema `writer`, or throws a `PayloadError`. A
+   * Protobuf `writer` holds serialized descriptors. For JSON without a schema id, `writer` is
+   * undefined, and `onDropped` is called for the first unknown property that is stripped.
    */
   readonly reader: (
     writer: SchemaSource | undefined,

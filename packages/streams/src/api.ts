@@ -44,7 +44,11 @@ export interface SourceOptions<Value> {
   readonly key?: Deserializer<KeyInput>;
   /** The deserializer for values. Default: JSON, whose type is not checked. */
   readonly value?: Deserializer<Value | null>;
-  /** Works as the step `storedAs`. Default: class instances are stored as record bytes, if `value` is synchronous. */
+  /**
+   * The serializer for these values in state stores and repartition topics. Default: a class
+   * instance is stored as the bytes of its input record, if the `value` deserializer is
+   * synchronous.
+   */
   readonly storedAs?: StateSerializer<Value>;
   /** When the event happened, in ms since 1970 UTC. Default: the record's timestamp. */
   readonly timestamp?: (value: Value) => number | Date;
@@ -156,7 +160,10 @@ export interface Stream<out Value, out Key extends string | null = string | null
   mapAsync<Result>(map: Handler<Value, Key, PromiseLike<Result>>): Stream<Result, Key>;
   /** Passes each record on as it is. After a failure, the function may see a record again. */
   peek(look: Handler<Value, Key, void>): Stream<Value, Key>;
-  /** Repartition topics, `toTable`, `reduce` and joins keep these values with this serializer, until a step changes them. */
+  /**
+   * Sets the serializer for these values in repartition topics, `toTable`, `reduce` and joins,
+   * until they are mapped.
+   */
   storedAs(serializer: StateSerializer<Value>): Stream<Value, Key>;
   flatMap<Result>(map: Handler<Value, Key, Iterable<Result>>): Stream<Result, Key>;
   filter<Kept extends Value>(
@@ -321,7 +328,7 @@ export interface Queryable<Store> {
 export interface KeyLocation {
   readonly partition: number;
   readonly isLocal: boolean;
-  /** The option `address` of the instance that has the key; undefined: it has none, or the key is moving. */
+  /** The `address` option of the instance that owns the key. Undefined if it is not set, or during a rebalance. */
   readonly address: string | undefined;
 }
 

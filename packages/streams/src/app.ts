@@ -60,7 +60,7 @@ export class StreamsApp {
     });
   }
 
-  /** Gives the test driver an application's graph. Users get only this class's type, so they cannot call it. */
+  /** Returns an application's graph of steps. It is for the test driver, and not part of the public API. */
   static graphOf(app: StreamsApp): Graph {
     if (!(app instanceof StreamsApp))
       throw invalid('the application', 'the result of streams(…)', app);

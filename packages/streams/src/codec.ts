@@ -31,7 +31,7 @@ export function rememberBytes(value: unknown, bytes: Buffer): void {
   if (hasInstances(value)) sourceBytes.set(value, bytes);
 }
 
-/** Like `rememberBytes`, but also for a plain object. */
+/** Remembers the record bytes from which an object was deserialized, even if it is a plain object. */
 export function keepBytes(value: unknown, bytes: Buffer): void {
   if (typeof value === 'object' && value !== null) sourceBytes.set(value, bytes);
 }

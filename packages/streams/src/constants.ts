@@ -30,7 +30,7 @@ export function derived(event: Event, step: Step, result: unknown): Event {
   const reading = read?.value;
   if (!read || !reading?.keepsType || readingOf(result)) return next;
   const isContinued = read.steps !== undefined && isDeepStrictEqual(event.value, read.result);
-  // An unrecorded step has changed the value, so the steps cannot be run again.
+  // A step that is not in `read.steps` has changed the value, so replaying them would be wrong.
   if (!isContinued && !isDeepStrictEqual(event.value, reading.output)) return next;
   const steps = isContinued ? [...read.steps, step] : [step];
   const isConstant: Readings['isConstant'] = (value, path) =>
@@ -51,7 +51,8 @@ function staysTheSame(
       mayHideCopy = true;
       return field;
     };
-    // An integer computes as n + 1, which passes thresholds but shows in clamps and arithmetic.
+    // Box the field, so that a copy of it can be recognized. An integer n acts as n + 1: most
+    // comparisons give the same answer, but anything calculated from it changes.
     return Object.defineProperties(Object(field), {
       [Symbol.toPrimitive]: {
         value: Number.isSafeInteger(field) ? () => Number(field) + 1 : unwrap,
@@ -62,20 +63,21 @@ function staysTheSame(
   };
   const run = (start: unknown): unknown => steps.reduce((value, step) => step(value), start);
   try {
-    // For a bare number, try both neighbours: a clamp at exactly its value shows on one side only.
+    // A constant is the same for n - 1 and n + 1. Try both, as `Math.min(x, n)` changes for only
+    // one.
     if (typeof output === 'number' && typeof result === 'number')
       return [output - 1, output + 1].every((other) => other !== output && run(other) === result);
     const again = run(wrapped(output, input, wrap));
     const [first, second] = [result, again].map((value) => path.reduce(memberOf, value));
-    // If the field was copied, the second result holds its wrapper, and so differs from the first.
+    // The rerun had boxed fields as input, so a field that was copied differs between the results.
     return !mayHideCopy && isDeepStrictEqual(first, second);
   } catch {
-    // Wrappers break classes, and steps that check types. The caller then reports the ambiguity.
+    // Boxed fields can make a step throw. We then cannot tell that the field is a constant.
     return false;
   }
 }
 
-/** Copies the output, and wraps the fields that a conversion has changed without changing their type. */
+/** Copies a parsed value, and applies `wrap` to each field that differs from `input` but has the same type. */
 function wrapped(output: unknown, input: unknown, wrap: Step): unknown {
   if (typeof output !== typeof input || output === input || output === null) return output;
   if (typeof output !== 'object') return wrap(output);

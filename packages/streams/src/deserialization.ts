@@ -51,7 +51,7 @@ export class PartitionDeserializer {
     this.#warn = warn;
   }
 
-  /** Deserializes a record, or throws. After `pending`, the task is woken and must ask for the same record again. */
+  /** Deserializes a record, or throws. After `pending` (an async serializer), call it again when the task is woken. */
   fieldsOf(record: RecordBytes): Fields | 'pending' {
     const { offset } = record;
     if (this.#calls.size > 0 && this.#calls.has(offset)) {

@@ -10,7 +10,6 @@ import type { ErrorPolicy, FailedRecord, Settings } from './options.ts';
 const ERROR_LENGTH_MAX = 2_000;
 
 export class Failure {
-  /** The message of the cause. */
   readonly error: string;
   /** The error's message, with the step and the record that failed. */
   readonly why: string;

@@ -39,7 +39,6 @@ function parsed(key: string): unknown {
   try {
     return JSON.parse(key);
   } catch {
-    // A key may be any text.
     return undefined;
   }
 }

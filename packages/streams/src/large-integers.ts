@@ -32,7 +32,7 @@ export const losesDigits = (json: string): boolean =>
   );
 
 function parseWithBigints(json: string): unknown {
-  // This also refuses invalid JSON, which the search for tokens cannot read.
+  // Parse first, so that invalid JSON throws: the regex below works only on valid JSON.
   const rounded: unknown = JSON.parse(json);
   if (!hasManyDigits(json)) return rounded;
   return JSON.parse(

@@ -25,7 +25,7 @@ export class Counters {
 export interface StreamsMetrics extends Readonly<Counters> {
   /** Offsets of changelogs that are still to be read. */
   readonly restoreRemaining: number;
-  /** The offsets of input and repartition topics whose results are not committed yet, as far as they are known. */
+  /** For each input and repartition partition, about how many records are not yet processed and committed. */
   readonly lag: readonly {
     readonly topic: string;
     readonly partition: number;

@@ -36,15 +36,19 @@ export interface StreamsOptions {
   readonly commitInterval?: Duration;
   /** How long one commit may take, 100 ms to 15 m. Default: 10 s. */
   readonly transactionTimeout?: Duration;
-  /** After this long without records, a partition's time goes on by itself. False: never. Default: 10 s. */
+  /** After this long without records, a partition's event time advances with the clock. False: never. Default: 10 s. */
   readonly idle?: Duration | false;
   /**
-   * Which records are late. `plain`: those whose windows the highest earlier timestamp of their partition has closed, so with
-   * `idle: false` every replay finds the same ones. `lenient`: a few timestamps that jump ahead close nothing, but a backlog may
-   * count a record that would be late live. Default: lenient.
+   * How late records are detected. `plain`: a record is late if an earlier record of its partition
+   * has a timestamp that closes its window. With `idle: false`, every replay then gives the same
+   * result. `lenient`: a few timestamps that jump ahead close no windows, but a replay may accept a
+   * record that was late in the live run. Default: lenient.
    */
   readonly lateness?: 'lenient' | 'plain';
-  /** A timestamp further ahead of the clock does not move time. Under lenient `lateness`, nor does a longer jump by one record. Default: 1 h. */
+  /**
+   * A timestamp more than this far in the future does not advance event time. With `lateness:
+   * 'lenient'`, neither does a single record that is this far ahead of the others. Default: 1 h.
+   */
   readonly timeJumpMax?: Duration;
   /** How others reach this instance, for `locate`: for example `http://10.0.0.7:3000`. */
   readonly address?: string;
@@ -95,7 +99,6 @@ const NAMES: NamesOf<StreamsOptions> = {
 export const isErrorPolicy = (policy: ErrorPolicy): boolean =>
   policy === 'stop' || policy === 'skip' || typeof policy?.deadLetterTopic === 'string';
 
-/** Validates the options and fills in the defaults. Throws INVALID_ARGUMENT. */
 export function settingsOf(options: StreamsOptions): Settings {
   checkNames('stream application', options, NAMES);
   const { id, onError = 'stop', idle = '10s', address = '' } = options;

@@ -53,7 +53,7 @@ export const storesOf =
       );
     }
     const open = async (): Promise<StorePartitions> => partitionsOf(await host(), step, name);
-    // The step's type says which kind the caller gets.
+    // The overloads of `OpenStore` give the caller its store type, hence the cast.
     return step.layout.kind === 'rows'
       ? new RowQueries(step.layout, open)
       : (new WindowQueries(step.layout, open) as never);

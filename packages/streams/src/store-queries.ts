@@ -163,7 +163,6 @@ async function* scan(
   }
 }
 
-/** Merges sorted entries by their keys. */
 async function* merged(sources: readonly AsyncGenerator<Entry>[]): AsyncGenerator<Entry> {
   const heads: { readonly entry: Entry; readonly source: AsyncGenerator<Entry> }[] = [];
   const pull = async (source: AsyncGenerator<Entry>): Promise<void> => {

@@ -49,8 +49,9 @@ const textOfKey = (key: unknown): string | null =>
   keyText(typeof key === 'object' && key !== null ? outputOf(key) : key);
 
 /**
- * Repartition topics and stores keep only a key's text. If the target would repeat a conversion that all sources have applied,
- * this finds the key's input again, or throws.
+ * Keeps the output topic's schema from transforming a key that the input topics' schemas already
+ * transformed. Stores and repartition topics lose the original key, so this reverses the transform,
+ * or throws if it cannot.
  */
 export function withKeyReading(
   event: Fields,
@@ -76,8 +77,9 @@ export function withKeyReading(
 }
 
 /**
- * Stored values outlive a definition, and must be read into the next one without the registry. JSON and Protobuf need no
- * writer's schema, so their bytes are kept. Avro values are kept decoded, and pass through the new schema if it has changed.
+ * Returns how a typed topic's values are kept in stores. They must stay readable after a schema
+ * change, without the registry. JSON and Protobuf need no writer's schema, so their bytes are
+ * stored. Avro values are stored decoded, and converted if the schema has changed.
  */
 export function topicCodec({ name, value: { schema, serializer } }: Topic): Codec {
   if (schema === undefined) return serializer && { kind: 'source', serializer };

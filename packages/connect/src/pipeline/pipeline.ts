@@ -23,7 +23,7 @@ interface Common {
   readonly transform: Transform | undefined;
   /** The topic for refused records. Without one, a refused record stops the pipeline. */
   readonly deadLetterTopic: string | undefined;
-  /** The ids of the timelines on which the pipeline continues even if their fork does not match what it copied. */
+  /** The failovers or restores, by timeline id, after which to continue even if records may be lost or repeated. */
   readonly acceptFork?: readonly string[] | undefined;
   readonly logger: PipelineLogger;
 }
@@ -58,7 +58,7 @@ export interface PipelineOptions {
 
 /** A logger that redacts secrets. */
 export interface PipelineLogger extends ClientLogger {
-  /** The message of an error. */
+  /** Returns an error's message and cause, with secrets redacted. */
   describe(error: unknown): string;
   /** The last warning or error. */
   lastProblem?: { readonly message: string; readonly atMs: number };

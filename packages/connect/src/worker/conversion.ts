@@ -20,7 +20,7 @@ const OPENING_BRACE = 0x7b;
 export interface Converted<Row = unknown> {
   readonly record: SinkRecord;
   readonly row: Row;
-  /** Whether this is a tombstone that repeats the preceding deletion, and so need not be written. */
+  /** Whether this is the tombstone after a Debezium delete event for the same key, and so need not be written. */
   readonly isRepeat?: boolean;
 }
 
@@ -42,7 +42,6 @@ export class Converter {
 
   readonly isTruncation = (each: Converted): boolean => this.isChange(each) && each.row.op === 't';
 
-  /** Returns the rows of the records that the transform keeps. */
   async convert(
     records: readonly SinkRecord[],
     onRefused: (record: SinkRecord, error: unknown) => void,
@@ -81,7 +80,7 @@ export class Converter {
     return (await apart.convert([record], () => undefined)).length > 0;
   }
 
-  /** If reading begins at a tombstone, this reads the deletion that may be before it. */
+  /** If the first record read is a tombstone, reads the record before it, which may be its Debezium delete event. */
   async lookBehind({ topic, partition, offset, value }: SinkRecord): Promise<void> {
     if (!this.#isTable || value !== null || this.#previous !== undefined) return;
     const range = (await rangesOf(this.#relevo, topic)).find(
@@ -94,7 +93,7 @@ export class Converter {
       await this.convert(records, () => undefined);
   }
 
-  /** Gives a tombstone the row of the preceding deletion, as only its `before` may have the target's whole key. */
+  /** Replaces a tombstone's row with that of the delete event before it, which may have more of the key's columns. */
   #withDeletion(each: Converted<Change>): Converted<Change> {
     const [previous, { record }] = [this.#previous, each.row];
     this.#previous = each;

@@ -19,11 +19,15 @@ import type { Converted } from './conversion.ts';
 /** The limits of each partition's deferred records, by count and by size. */
 const RECORDS_MAX = 100_000;
 const BYTES_MAX = 64 * 1024 * 1024;
-/** Below this share of the limits, a batch with a conflict is deferred whole, as later batches often resolve it. */
+/**
+ * A batch with a conflict is deferred whole, because later batches often resolve it. Once deferred
+ * records fill this fraction of RECORDS_MAX or BYTES_MAX, those without a conflict are written at
+ * once.
+ */
 const UNTRIED_SHARE = 0.1;
-/** The search for cycles stops after this time, except just before records are given up. */
+/** The default time limit for finding rows that can only be written together, as when two swap a unique value. */
 const SEARCH_MS = 500;
-/** The rounds that run even after the deadline: one finds the refused keys, and one writes the others. */
+/** The write attempts that run even after the deadline: one finds the refused keys, and one writes the others. */
 const ROUNDS_MIN = 2;
 
 export interface Deferred {
@@ -39,7 +43,6 @@ export interface DeferredDeps {
   readonly store: DeferredStore;
   readonly signal: AbortSignal;
   readonly convert: (records: readonly SinkRecord[]) => Promise<Converted<Change>[]>;
-  /** Applies `onError` to a refused record. */
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
 }
 
@@ -115,14 +118,14 @@ export class DeferredRecords {
     );
   }
 
-  /** Applies the deferred records of all partitions that fit now. Returns false if another worker interfered. */
+  /** Retries the deferred records of all partitions. Returns false if another worker applied some of them first. */
   async retry(searchMs: number = SEARCH_MS): Promise<boolean> {
     await this.load();
     if (this.own.length === 0) return true;
     return this.#applyAll(await this.#grouped([...this.#known.values()]), searchMs);
   }
 
-  /** Tries each record alone, because a key's other records may be valid. Those that are refused follow `onError`. */
+  /** Makes a last attempt to write each record on its own, and applies `onError` to those that are still refused. */
   async giveUp(records: readonly Deferred[]): Promise<void> {
     const { store, refuse } = this.#deps;
     for (const { id, record, row } of records.toSorted(byPlace)) {
@@ -140,7 +143,6 @@ export class DeferredRecords {
     return records.some((each) => this.#untried.has(each));
   }
 
-  /** Whether the partition has reached this share of a limit. */
   #holds(share: number): boolean {
     const { own } = this;
     const bytes = own.reduce((sum, { size }) => sum + size, 0);
@@ -182,13 +184,13 @@ export class DeferredRecords {
     return [...groups.values()];
   }
 
-  /** Applies groups with plain writes first, so few need `vacate`. If many fail, they probably only fit together. */
+  /** Writes the groups in chunks. Those that fail are retried together, with their old unique values cleared. */
   async #applyAll(groups: readonly Group[], searchMs: number): Promise<boolean> {
     const isLeft = (group: Group): boolean => group.some(({ id }) => this.#known.has(id));
     const { chunkKeys } = this.#deps.store;
     const chunks = Math.ceil(groups.length / chunkKeys);
     const untried = groups.findIndex((group) => this.#hasUntried(group));
-    // Untried keys are the most likely to fit. Without any, a random start gives every key its turn.
+    // Start with keys that were never tried, or else at random, because the loop may end early.
     const first = Math.floor(untried < 0 ? Math.random() * chunks : untried / chunkKeys);
     for (let n = 0; n < chunks; n++) {
       const at = ((first + n) % chunks) * chunkKeys;

@@ -1,4 +1,4 @@
-/** What a pipeline does when a promotion, a failover or a restore has put its topics on new timelines. */
+/** Checks whether a pipeline can safely continue after its topics were failed over or restored. */
 import type { Admin } from '@relevo/client';
 import type { OwnedPartition } from '@relevo/client/internal';
 import { forksSince } from '@relevo/domain/timeline';
@@ -6,7 +6,7 @@ import type { Timeline } from '@relevo/domain/timeline';
 import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 
-/** Stops the pipeline unless `acceptFork` lists this timeline. `outcome` follows "To" in the error message. */
+/** Throws a FatalError, "PROBLEM. To OUTCOME, …", unless the user has listed this timeline's id in `acceptFork`. */
 export function requireAccepted(
   { acceptFork = [], logger }: Pipeline,
   { id }: Timeline,
@@ -19,7 +19,10 @@ export function requireAccepted(
   );
 }
 
-/** Checks that a source's positions fit its records. Returns the id of their timeline, to be committed with them. */
+/**
+ * Checks that a failover or restore cut a source's positions topic and its output at the same
+ * moment. Returns the timeline id of the positions topic, to be committed as offset metadata.
+ */
 export async function checkSourceTimeline(
   pipeline: SourcePipeline,
   { topic, metadata }: OwnedPartition,
@@ -29,7 +32,7 @@ export async function checkSourceTimeline(
   const { timeline } = history;
   const forks = forksSince(history, metadata ?? '') ?? timeline.ancestors;
   if (forks.length === 0 && metadata !== undefined) return timeline.id;
-  // List first: a source that chooses its own topics may not be allowed to describe the default.
+  // Describe the default output topic only if it is listed. We may have no permission for it.
   const listed = (await admin.listTopics()).find(
     (one) => one.topic === (pipeline.topic ?? pipeline.name),
   );

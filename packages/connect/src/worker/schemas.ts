@@ -78,7 +78,7 @@ export class SourceEncoder {
     this.#admin = admin;
   }
 
-  /** Encodes with cached schemas. Undefined means "call `load`", also after a refusal by possibly outdated schemas. */
+  /** Encodes with cached schemas. Returns undefined if `load` is needed: there are none, or older ones refuse it. */
   cached<Given extends Encodable>(record: Given, batch: object): Given | RefusedError | undefined {
     if (this.#pipeline.encode === undefined) return record;
     const known = this.#topics.get(record.topic);

@@ -35,7 +35,7 @@ interface Deps {
 
 type Writer = SinkWriter & Pick<TableWriter, 'deferred'>;
 
-/** Returns the partition as the connector must open it. */
+/** Works out the topic id, offset and checkpoint to pass to the sink's `open`, also after a failover or restore. */
 export async function findPosition(deps: Deps, signal: AbortSignal): Promise<SinkPartition> {
   const owned = deps.task.partition;
   const { topic, topicId, partition, offset } = owned.progress('').offset;
@@ -60,7 +60,7 @@ export async function findPosition(deps: Deps, signal: AbortSignal): Promise<Sin
   return { ...from, offset: await new TakeOver(from, history, deps).run(committedId) };
 }
 
-/** Throws if the pipeline has gone on with another timeline than the one that `writer` has opened. */
+/** Throws if a promoted or restored copy of the topic has since taken over writing to the target. */
 export function requireUnsealed(writer: SinkWriter, { topic, partition }: SinkPartition): void {
   if (!isSealed(writer)) return;
   throw new FatalError(
@@ -81,7 +81,7 @@ class TakeOver {
     this.#deps = deps;
   }
 
-  /** Returns the offset at which the new timeline goes on. */
+  /** Moves the sink's position to the failed-over or restored topic, and returns the offset at which to resume. */
   async run(committedId: string | undefined): Promise<number> {
     let { offset } = this.#from;
     try {
@@ -113,7 +113,7 @@ class TakeOver {
     return ids.filter((id) => !taken.has(id));
   }
 
-  /** Returns the offset that follows what was delivered on an earlier timeline, or undefined if that tells nothing. */
+  /** Returns the offset that the target reached under the topic's earlier timeline `id`, or undefined if unknown. */
   async #reachedOn(id: string, isCommitted: boolean): Promise<number | undefined> {
     const [from, history, { pipeline }] = [this.#from, this.#history, this.#deps];
     const name = partitionName(from.topic, from.partition);

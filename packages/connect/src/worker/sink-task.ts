@@ -20,7 +20,6 @@ const BATCH_RECORDS = 2_000;
 const BATCH_BYTES = 1024 * 1024;
 const COMMIT_INTERVAL_MS = 1_000;
 
-/** The writer and its helpers, created each time the partition is opened. */
 interface Target {
   readonly from: SinkPartition;
   readonly writer: SinkWriter;
@@ -35,7 +34,7 @@ export class SinkTask {
   readonly #relevo: Relevo;
   /** The uncommitted offsets that have a dead letter, so that retries do not repeat it. */
   readonly #deadLetters = new Set<number>();
-  /** The records of this leader epoch are known to be on the timeline that is open. */
+  /** The leader epoch at which we last verified that the topic has not been failed over or restored. */
   #checkedEpoch: number | undefined;
 
   constructor(pipeline: SinkPipeline, task: Task, producer: Producer, relevo: Relevo) {

@@ -1,4 +1,4 @@
-/** Tells a source what its topics have. */
+/** Answers a source connector's questions about its output topics, such as their partition counts. */
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 import type { SourceTopics } from '../connector.ts';
@@ -49,7 +49,8 @@ export function sourceTopics(
         pipeline.logger.warn(UNCERTAIN, {
           why: `the transform may have changed the records of ${topic}`,
         });
-      // Targets still have the rows of records that have expired.
+      // Records that retention has deleted count as written, because sinks may still have their
+      // rows.
       return !hasOthers && isPastZero(topic, 'earliest');
     },
   };

@@ -25,9 +25,9 @@ import type { Task } from './task.ts';
 import { offsetsAfter, sharedTargetError } from './truncation.ts';
 
 const POLL_MS = 250;
-/** The pause after a retry that leaves records is at least this many times as long as the retry. */
+/** The pause between retries of deferred records, as a multiple of the time that the last retry took. */
 const PAUSE_FACTOR = 3;
-/** A partition that is behind reads this many batches before a poll, because they may resolve its conflicts. */
+/** How many batches a lagging partition reads between retries of deferred records, which they may unblock. */
 const READ_AHEAD_BATCHES = 8;
 
 interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
@@ -38,7 +38,7 @@ interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
   readonly writer: TableWriter;
 }
 
-/** Tracks the conflict timeout of the `count` deferred records before the offset `until`. */
+/** A running `conflictTimeout`. It covers the `count` deferred records whose offsets are below `until`. */
 interface Wait {
   readonly until: number;
   readonly count: number;

@@ -85,7 +85,6 @@ export class Task {
     }
   }
 
-  /** Notes that the attempt has made progress, which resets the backoff. */
   succeeded(): void {
     this.#failures = 0;
     this.report.state = 'running';

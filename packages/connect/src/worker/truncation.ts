@@ -72,14 +72,18 @@ async function lastBefore(
       if (origin.table !== truncation.table) {
         if (await converter.keeps(record)) throw sharedTargetError(range.topic);
       } else if (isBefore(origin, truncation)) last = record.offset;
-      // After an interrupted copy, older changes follow the rows of a newer snapshot.
+      // Stop at the first later change, but not at a snapshot row ('r'): older changes may follow
+      // it.
       else if (origin.op !== 'r') return last;
     }
   }
   return last;
 }
 
-/** Whether a change precedes the truncation. LSNs restart on a new server, so both times together overrule them. */
+/**
+ * Whether a change precedes the truncation. If both of its timestamps agree on the order, they
+ * decide, because LSNs start over on a new server. Otherwise the LSN does.
+ */
 function isBefore({ lsn, op, timesMs }: Origin, truncation: Origin): boolean {
   if (lsn === truncation.lsn) return op === 't';
   const changed = Math.sign(timesMs[0] - truncation.timesMs[0]);

@@ -65,7 +65,6 @@ class Worker {
   readonly #signal: AbortSignal | undefined;
   readonly #deps: TaskDeps;
   readonly #status: StatusWriter;
-  /** The running tasks, each with a promise that resolves when it ends. */
   readonly #tasks = new Map<Task, Promise<void>>();
   readonly #closed = deferred<void>();
   #failure: { readonly error: unknown } | undefined;
@@ -84,7 +83,7 @@ class Worker {
     this.#status = new StatusWriter(pipeline, producer, onStatus);
     const member = memberFactoryOf(relevo)({
       group: pipeline.id + GROUP_SUFFIX,
-      // The oldest member sorts first, so a new one does not interrupt a source.
+      // Names sort by start time, so a source's one partition stays with the oldest worker.
       name: `worker-${Date.now()}`,
       topics: new Map(
         pipeline.direction === 'sink'

@@ -41,7 +41,7 @@ export class AvroType {
   /** The full name of a named type, or else the kind. It is unique in a union. */
   readonly name: string;
   readonly shortName: string;
-  /** The attributes as the schema spells them. */
+  /** The type's attributes, exactly as they appear in the schema's JSON. */
   readonly json: JsonObject;
   /** The aliases are full names. */
   aliases: readonly string[] = NONE;
@@ -71,7 +71,6 @@ export class AvroType {
     return this.name.slice(0, -this.shortName.length - 1);
   }
 
-  /** The type's name in error messages. */
   get label(): string {
     return this.logical?.name ?? (this.named ? `${this.kind} ${this.name}` : this.kind);
   }
@@ -112,7 +111,8 @@ export class AvroType {
   wraps(form: Form): boolean {
     const groups = this.#groups(form);
     if (groups.size < this.branches.length) return true;
-    // Beside a string branch, NaN needs a wrapper in JSON, which could pass for a record or map.
+    // In JSON, NaN is a string, so a union with a string branch writes `{ "double": "NaN" }`. That
+    // looks like a record or map, so a union that also has one of those is ambiguous.
     return (
       form === 'json' &&
       groups.has('object') &&
@@ -121,7 +121,7 @@ export class AvroType {
     );
   }
 
-  /** The branches of a union that have this shape. */
+  /** Returns the union's branches whose values have this JavaScript type, such as `string` or `Date`. */
   branchesLike(shape: string, form: Form): readonly AvroType[] {
     return this.#groups(form).get(shape) ?? NONE;
   }

@@ -207,7 +207,7 @@ export class Decoder extends Scanner {
 
   #binary(reader: AvroType, writer: AvroType): unknown {
     const [to, from] = [reader.logical, writer.logical];
-    // Bytes without a logical type can be anything, but the bytes of a decimal are neither text nor a UUID.
+    // Refuse to read one logical type as another, or a decimal's bytes as a string.
     if (to && from ? to.family !== from.family : (to ?? from) && reader.kind !== writer.kind)
       this.fail(`${writer.label} cannot be read as ${reader.label}`);
     this.spend(10);

@@ -16,9 +16,10 @@ import { TOO_MANY_VALUES, valuesMax } from './scanner.ts';
 import { Walk } from './walk.ts';
 
 /**
- * A schema spells its defaults in a form of their own, without logical types or wrapped unions. When Java
- * validates them, it takes any string for an enum, bytes or a fixed: that is `lax-default`. A default that is
- * written in place of a missing field must also pass the check of payloads: that is `written-default`.
+ * How the value to encode is represented. `default`: as a field's default in a schema, without
+ * logical types or union wrappers. `lax-default`: the same, but like Java it accepts any string for
+ * an enum, bytes or a fixed. `written-default`: a default that goes into a payload, and is checked
+ * as strictly as one.
  */
 type InputForm = Form | 'default' | 'lax-default' | 'written-default';
 

@@ -29,7 +29,7 @@ export interface Primitives {
   string: string;
 }
 
-/** A schema in its object form, with its name in a union and the namespace inside it. */
+/** An Avro type as `{ type: … }`, with its name as a union branch and the namespace that nested types inherit. */
 export interface Resolved<Name extends string = string, NS extends string = string, S = unknown> {
   name: Name;
   namespace: NS;

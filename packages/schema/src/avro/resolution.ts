@@ -39,7 +39,6 @@ export function mismatch(reader: AvroType, writer: AvroType): string {
 export const NO_DEFAULT =
   "the writer's schema lacks this field, and the reader's has no default for it";
 
-/** Remembers a result for each pair of a reader and a writer. */
 export class Pairs<T> {
   readonly #byReader = new Map<AvroType, Map<AvroType, T>>();
 
@@ -85,12 +84,12 @@ export class Resolution {
     const known = this.#verdicts.get(reader, writer);
     if (known) return known;
     this.spend(50);
-    // A record that is met again inside itself is compatible if all the rest is.
+    // Assume that the pair is compatible while comparing it, so that a recursive record terminates.
     if (reader.kind === 'record') this.#verdicts.set(reader, writer, []);
     return this.#verdicts.set(reader, writer, this.#compare(reader, writer, depth + 1));
   }
 
-  /** The type that takes the values of `writer`, which is no union: `reader` itself, or one of its branches. */
+  /** Returns the type as which the non-union `writer` is read: `reader` itself, or a branch if it is a union. */
   target(reader: AvroType, writer: AvroType): AvroType | undefined {
     if (reader.kind !== 'union' && !reader.named)
       return matches(reader, writer) ? reader : undefined;
@@ -173,7 +172,6 @@ export class Resolution {
     return findings;
   }
 
-  /** Lists the symbols that only the writer has, for a message. */
   missingSymbols(reader: AvroType, writer: AvroType): string {
     this.spend(4 * writer.symbols.length);
     return listOf(

@@ -14,7 +14,7 @@ import { DECIMAL_BYTES_MAX, digitsIn } from './logical-types.ts';
 import type { Decimal } from './logical-types.ts';
 import { Walk } from './walk.ts';
 
-/** The most values that a payload may hold. Nulls and empty records take no bytes, so four could hold a million. */
+/** Limits a payload's values by its size. Nulls take no space, so a 4-byte array could hold a million of them. */
 export const valuesMax = (bytes: number): number => 1000 + 16 * bytes;
 export const TOO_MANY_VALUES = 'the payload has too many values that take no bytes';
 
@@ -180,7 +180,8 @@ export class Scanner extends Walk {
 
   #checkPrecision(start: number, { precision, name }: Decimal): void {
     if (this.at - start <= DECIMAL_BYTES_MAX) {
-      // Most values are so far from the limit that their leading bytes decide.
+      // Estimate the number of digits from the leading bytes, which usually avoids building a
+      // bigint.
       let [at, leading] = [start + 1, ((this.bytes[start] ?? 0) << 24) >> 24];
       if (digitsIn(this.at - start) < precision) return;
       while (at < this.at && Math.abs(leading) < 2 ** 16)

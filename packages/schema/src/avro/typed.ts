@@ -19,7 +19,7 @@ export interface AvroSchema<In, Out = In, Named = never> extends TypedSchema<In,
   readonly '~named'?: { readonly types: Named };
 }
 
-/** A schema whose named types another one uses. Without a subject, it is registered under its full name. */
+/** An Avro schema that defines types for another schema. `subject` defaults to the type's full name. */
 export type AvroReference =
   | AvroSchema<never, unknown, unknown>
   | { readonly subject: string; readonly schema: AvroSchema<never, unknown, unknown> }

@@ -80,7 +80,7 @@ function declare(
     }
   }
 
-  // The iteration also reaches the names that `spell` adds.
+  // `spell` adds the nested types that it meets to `names`, and this iteration visits them too.
   return Array.from(
     names,
     ([type, name]) => `${comment(type.json, '')}export type ${name} = ${spell(type)};`,

@@ -1,7 +1,7 @@
 /**
- * Chooses the JSON that is stored for a key in a topic without canonical keys. Partitions depend on
- * every detail of it, so it must not change. It only runs the user's schema as a whole, so it also
- * works for libraries whose internals are unknown.
+ * Chooses the JSON to write for a record's key, in topics that do not use the canonical form of
+ * `key-form.ts`. The bytes decide the partition, so the result must never change. It needs no
+ * access to a schema library's internals, and so works with any of them.
  */
 import type { Json } from '../exact-json.ts';
 import type { Node } from './node.ts';
@@ -11,7 +11,7 @@ import { checkValue, isRecord } from './payload.ts';
 import { project } from './project.ts';
 import { same } from './same.ts';
 
-/** Returns JSON that fits `root` and parses to `output`, or `INVALID` if a computed default would be lost. */
+/** Returns JSON that is valid for `root` and parses to `output`. `INVALID`: a generated default cannot be stored. */
 export function asSent(whole: Part, root: Node, value: unknown, output: unknown): unknown {
   if (same(value, output)) return value;
   const pruned = (form: unknown): Json => project(root, form as Json, { defaults: false });
@@ -28,7 +28,7 @@ export function asSent(whole: Part, root: Node, value: unknown, output: unknown)
   return checkValue(root, value) || same(value, pruned(filled(value, output))) ? value : INVALID;
 }
 
-/** Adds to the input what only the output has. With `cleaned`, strings are taken from the output too. */
+/** Adds to a schema's input the properties that only its parsed output has. `cleaned` also copies its strings. */
 export function filled(input: unknown, output: unknown, cleaned = false): unknown {
   if (cleaned && typeof input === 'string' && typeof output === 'string') return output;
   if (input === undefined || input === output) return output;

@@ -40,7 +40,7 @@ export function branchGuard(writer: SchemaSource, readerText: string): Guard | u
   };
 }
 
-/** Warns once of a dropped property. Without a schema id, a new union branch looks like a new optional field. */
+/** Returns a guard that warns once when the reader drops an unknown property from a record without a schema id. */
 export function dropWarner(warn: (finding: Finding) => void): Guard {
   let hasWarned = false;
   return (value, kept) => {

@@ -39,7 +39,7 @@ import type { Violation } from './validate.ts';
 const FINDINGS_MAX = 20;
 const DISJOINT_DEPTH_MAX = 3;
 
-/** How a definition of zod, Valibot or ArkType reads, as opposed to a validator of JSON Schema. */
+/** Describes how parsing with zod, Valibot or ArkType differs from plain JSON Schema validation. */
 interface Reading {
   /** Whether the reader's schema comes from zod, Valibot or ArkType. Otherwise only the writer's does. */
   readonly isTyped?: boolean;
@@ -68,7 +68,7 @@ interface Writer {
   readonly excluded: readonly Node[];
   /** The unions in `parts` that the proof has not split into cases yet. */
   readonly unions: readonly Union[];
-  /** The branches that precede this case in the unions that the proof has split. */
+  /** The branches of the writer's unions that come before the branch being checked. */
   readonly earlier: readonly Node[];
   /** Whether the writer's objects, including nested ones, are treated as allowing additional properties. */
   readonly isOpened?: boolean;
@@ -98,10 +98,10 @@ class Proof {
   readonly #reading: Reading;
   readonly #budget: Budget;
   readonly #equivalence: Equivalence;
-  /** The proof for a reader that drops nothing. */
+  /** The same compatibility check, but for a reader that does not strip unknown properties. */
   readonly #lossless: Proof;
   readonly #results = new Map<string, readonly Violation[]>();
-  /** The reader-writer pairs assumed compatible. If one fails, later ones are forgotten, as they may rely on it. */
+  /** The schema pairs assumed compatible, to end recursion. If one proves false, later results are discarded. */
   readonly #assumed: string[] = [];
 
   constructor(reading: Reading, budget = new Budget(), equivalence = new Equivalence(budget)) {
@@ -137,7 +137,6 @@ class Proof {
     return result;
   }
 
-  /** Compares the schemas of a property or an item. */
   #descend(step: string | number, written: readonly Node[], read: Node): Violation[] {
     const reader = this.#equivalence.target(read);
     const nodes = written
@@ -223,9 +222,9 @@ class Proof {
     });
   }
 
-  /** Says whether the reader keeps a property that tells the writer's branch from each of its others. */
+  /** Whether `branch` can still be told from the union's `others` after the reader strips unknown properties. */
   #staysApart(branch: Node, others: readonly Node[], reader: Node): boolean {
-    /** Says whether `node` may write the property, the reader requires it, and `other` refuses it. */
+    /** Whether the property tells `node` from `other`, and the reader requires it and so keeps it. */
     const marks = (name: string, node: Node, other: Node): boolean => {
       const writer = this.#and(EVERYTHING, [node]);
       const written = this.#and(EVERYTHING, this.#property(writer, name));
@@ -267,8 +266,8 @@ class Proof {
   }
 
   /**
-   * Says whether the reader is sure to accept one of the writer's values. A definition checks its
-   * formats, and Valibot gives no pattern by which this proof could do the same.
+   * Whether the reader is certain to accept this value. A string `format` without a pattern, as
+   * from Valibot, cannot be tested here, so it passes only if the writer has the same format.
    */
   #accepts(reader: Node, value: Json, written: readonly Node[]): boolean {
     if (validate(reader, value, this.#budget)) return false;
@@ -486,7 +485,7 @@ class Proof {
     }
   }
 
-  /** Compares the properties that nobody declares: those of one of the reader's patterns, or of none. */
+  /** Checks the reader's `patternProperties` entry for `source`, or else its `additionalProperties`. */
   #otherProperties(writer: Writer, reader: Node, schema: Node, source?: string): Violation[] {
     const covered = this.#names(source === undefined ? [reader] : [], (node) =>
       node.patternProperties.map(([each]) => each.source),
@@ -554,7 +553,7 @@ class Proof {
     });
   }
 
-  /** Finds a branch of the reader that comes before the writer's own, and would now get its objects. */
+  /** Reports if the writer's objects would match an earlier branch of the reader's union than the intended one. */
   *#overtaken(writer: Writer, branches: readonly Node[]): Iterable<Violation> {
     const possible = this.#containers(branches).filter(
       (each) => !this.#disjoint(writer, each, 0, true),
@@ -563,7 +562,7 @@ class Proof {
     const [own] = possible
       .filter((each) => this.#holds(writer, each))
       .sort((a, b) => a.properties.size - b.properties.size);
-    // The writer has sent no object that one of its own earlier branches would have taken.
+    // Ignore objects that also match an earlier branch of the writer: they are written as that one.
     const takesMore = (branch: Node): boolean =>
       this.#lossless.#mayDrop(writer, branch) &&
       !this.#containers(writer.earlier).some((each) =>
@@ -576,7 +575,7 @@ class Proof {
     }
   }
 
-  /** Says whether a branch that takes an object of the writer might leave out a part of it. */
+  /** Whether parsing one of the writer's objects with this union branch might strip some of its properties. */
   #mayDrop(writer: Writer, branch: Node): boolean {
     const closed = writer.parts.find(
       (part) => part.additionalProperties === NEVER && part.patternProperties.length === 0,

@@ -95,7 +95,6 @@ const FIRST_DRAFTS = new Map(
 );
 const SIZES = { Length: TYPES.string, Items: TYPES.array, Properties: TYPES.object };
 
-/** A value in the text of a schema. */
 interface Place {
   readonly value: Json;
   readonly parent?: Place;
@@ -220,7 +219,7 @@ class Compiler {
     return replaced;
   }
 
-  /** Reads a keyword that has subschemas, and passes on any other. */
+  /** Compiles a keyword that has subschemas, such as `allOf`. Other keywords go to `#assertion`. */
   #applicator(node: Node, at: Place, parent: Place): void {
     const { key, value, scope } = at;
     const list = (): Node[] => elements(at).map((each) => this.#node(each));
@@ -443,14 +442,14 @@ class Compiler {
     for (const step of pointer) {
       this.#budget.spend(10);
       target = target && child(target, step.replaceAll('~1', '/').replaceAll('~0', '~'));
-      // A subschema on the way may have an id, and so a scope of its own.
+      // The pointer may pass through a subschema with its own `$id`, which changes the base URI.
       const known = isJsonObject(target?.value) && this.#nodes.get(target.value);
       if (known) target = this.#places.get(known);
     }
     return target ?? fail(at, `${quoted} points to nothing`);
   }
 
-  /** Fills `inPlace`, refuses its cycles, and returns the length of its longest chain. */
+  /** Collects the subschemas for the same value in `node.inPlace`. Returns their nesting depth; throws on a cycle. */
   #link(node: Node, from: Place, depth: number): number {
     const place = this.#places.get(node) ?? from;
     let height = this.#heights.get(node);

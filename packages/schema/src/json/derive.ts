@@ -31,11 +31,10 @@ const PLAIN_OPTIONS: Record<string, Options> = {
   valibot: { errorMode: 'ignore' },
   arktype: ARKTYPE_OPTIONS,
 };
-/** Finds what may match differently if an emoji counts as two characters, as in `.{8,}` or `..`. */
+/** Detects regex patterns, such as `.{8,}`, whose result depends on whether an emoji is one character or two. */
 const COUNTS_UNITS = /((?<!\\)\.|\[\^[^\]]*\]|\\[DSW]\]?)[()*+?:]*([{.]|\[\^|\\[DSW])|\\u[fF]{4}/;
 
 interface Derived {
-  /** The JSON Schema to register. */
   readonly text: string;
   /** The compiled `text`, which every stored value must satisfy. */
   readonly root: Node;
@@ -69,7 +68,8 @@ export function derive(schema: StandardSchema): Derived {
   addNote(closed.raw, 'plain', plainDigestOf(plain));
   const text = exactJsonText(closed.raw);
   const root = compileOwn(text);
-  // Zod's `preprocess` may need unknown properties, such as an old name. Only strict objects lose them then.
+  // Zod's `preprocess` may read undeclared properties, such as a field's old name. So with it,
+  // readers strip them only from objects that the user made strict.
   return { text, root, known: preprocesses ? compileOwn(given) : root };
 }
 
@@ -116,7 +116,7 @@ function ownPattern(source: string): Matcher {
   try {
     pattern = new RegExp(source, 'u');
   } catch {
-    // Brokers also fall back on the older grammar. An invalid pattern throws again.
+    // Retry without the `u` flag, as brokers do. A pattern that is still invalid throws.
     pattern = new RegExp(source);
   }
   return (text) => pattern.test(text);

@@ -33,7 +33,6 @@ export class Equivalence {
       .join();
   }
 
-  /** Follows the references that add no rule of their own. */
   target(node: Node): Node {
     this.#budget.spend(3);
     const [first] = node.allOf;

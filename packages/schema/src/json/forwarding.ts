@@ -18,9 +18,9 @@ const AMBIGUOUS =
 
 interface Origin extends Forwarding {
   /**
-   * The fields and values that handlers have written to this topic and that were not copied from
-   * their input. So a flat fee of 500 cents is not mistaken for a copy when an order of 500 euros
-   * is read.
+   * The field values that handlers are known to produce themselves, rather than copy from the
+   * record that they read. For example, a handler that always writes a fee of 500 has not copied
+   * it, even when it reads an amount of 500.
    */
   readonly inputs?: Set<string>;
 }
@@ -47,11 +47,11 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
   if (entry && from.inputs?.has(entry)) {
     if (from.kind === 'derived' || from.isConstant?.(path)) return value;
-    // A primitive has no identity, so equality does not prove that it is the value that was read.
+    // The value equals the one that was read, but may also be the handler's own constant.
     if (same(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
   }
-  // Without a source, the value may come from a default. Reverse the value itself, because a
-  // computed default would differ next time.
+  // A value that the original JSON lacks may come from a default. Find an input that parses to it,
+  // because a default such as the current time would differ if it were computed again.
   const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
   const reversed = mayReverse ? part.inputFor(value) : INVALID;
   if (reversed !== INVALID) return reversed;
@@ -73,7 +73,7 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   if (from.kind !== 'output' && part.run(inside) !== INVALID) return inside;
   const input = part.inputFor(value);
   if (input !== INVALID) return input;
-  // Pass an invalid value on, because validating the whole schema gives the better error.
+  // Return an invalid value without throwing: the later validation gives a better error.
   if (from.kind !== 'output' || (asInput === INVALID && shape.kind === 'leaf')) return inside;
   throw refusal(
     path,
@@ -86,7 +86,7 @@ const entryOf = (path: Path, value: unknown): string | false => {
   return entry && entry.length <= INPUT_LENGTH_MAX && entry;
 };
 
-/** Finds a field that readers convert from the given value into another one of the same type. */
+/** Finds a field whose value the schema's transform changes without changing its type, as from cents to euros. */
 export function conversionIn(
   given: unknown,
   stored: unknown,
@@ -116,7 +116,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
     return passed && passed !== value ? passed : inputOf(shape.inner, value, from, path);
   }
   for (const option of shape.kind === 'union' ? shape.optionsFor(value) : []) {
-    // Probe leniently first, so that a union option that does not match cannot throw.
+    // Try each union option as `input` or `read` first. As `output`, a mismatch would throw.
     const kind = from.kind === 'input' ? 'input' : 'read';
     const input = inputOf(option, value, { ...from, kind }, path);
     if (option.run(input) === INVALID) continue;
@@ -125,7 +125,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
   return value;
 }
 
-/** Finds the input for a transform of a whole object: `source`, overlaid with the properties that have changed. */
+/** Undoes a transform of a whole object: unchanged properties come from `source`, the JSON that was read. */
 function overlaid(part: Part, value: unknown, changed: unknown, source: unknown): unknown {
   if (same(part.run(source), value)) return source;
   if (!isRecord(value) || !isRecord(changed) || !isRecord(source)) return INVALID;
@@ -140,7 +140,7 @@ function overlaid(part: Part, value: unknown, changed: unknown, source: unknown)
   return output !== INVALID && Object.keys(value).every(holds) ? input : INVALID;
 }
 
-/** Whether readers get the value, apart from properties that the definition adds or drops. */
+/** Whether `output` deeply equals `value`, ignoring the properties that only one of them has. */
 function agrees(output: unknown, value: unknown): boolean {
   if (Array.isArray(output) && Array.isArray(value))
     return output.length === value.length && value.every((item, at) => agrees(output[at], item));

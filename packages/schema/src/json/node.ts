@@ -158,7 +158,8 @@ export function isMultiple(value: Numeric, divisor: Numeric, budget: Budget): bo
     return Number(value) % Number(divisor) === 0;
   const [x, y] = [decimal(value, budget), decimal(divisor, budget)];
   if (x.sign === 0) return true;
-  // A divisor has fewer than four factors of 2 or 5 for each digit, so more zeros change nothing.
+  // Cap the power of ten. It only adds factors of 2 and 5, and a divisor with n digits has fewer
+  // than 4n of those, so a higher power gives the same answer.
   const zeros = Math.min(x.exponent - y.exponent, 4 * y.digits.length);
   budget.spend(x.digits.length + 4 * y.digits.length);
   return zeros >= 0 && (BigInt(x.digits) * 10n ** BigInt(zeros)) % BigInt(y.digits) === 0n;

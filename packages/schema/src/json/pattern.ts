@@ -45,7 +45,7 @@ function parse(source: string, unicode: boolean): { tree: AST.Pattern; unicode: 
   } catch (error) {
     if (error instanceof RangeError) throw new SyntaxError('its groups are nested too deeply');
     if (!(error instanceof RegExpSyntaxError)) throw error;
-    // Many patterns have escapes such as `\_`, which only the older grammar allows.
+    // Retry without the `u` flag, which forbids common escapes such as `\_`.
     if (unicode) return parse(source, false);
     throw new SyntaxError(`${error.message.split(': ').at(-1)} at character ${error.index}`);
   }
@@ -72,11 +72,11 @@ interface Instruction {
 
 interface State {
   readonly instructions: readonly Instruction[];
-  /** The successors for characters beyond ASCII, by their code minus `ASCII_SIZE`. */
+  /** The next DFA state for each non-ASCII character, indexed by its code minus `ASCII_SIZE`. */
   readonly next: (number | undefined)[];
 }
 
-/** A successor is the index of a state, or a verdict. Nothing leads to the start, so 0 also means "not known yet". */
+/** The DFA's start state. No transition leads to it, so 0 in the transition table means "not computed yet". */
 const START = 0;
 const MATCH = -1;
 const NO_MATCH = -2;
@@ -84,7 +84,7 @@ const NO_MATCH = -2;
 const END = -1;
 const ASCII_SIZE = 128;
 const EMPTY_TABLE = new Int32Array(0);
-/** The index into the transition table. A state's row has the end of the text, and then the ASCII characters. */
+/** Indexes the transition table. Each state has a column for end of text, then one for each ASCII character. */
 const cellOf = (state: number, code: number): number => state * (ASCII_SIZE + 1) + code - END;
 
 const atStart: Assertion = (_, at) => at === 0;

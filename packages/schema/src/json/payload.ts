@@ -16,7 +16,7 @@ const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /** Finds every number in an array or object that a double may not hold, and some text in strings. */
 const LONG_NUMBER = /[:,[][ \t\r\n]*-?([\d.]{16}[\d.eE+-]*|[\d.]{1,15}[eE][\d+-]+)/g;
 
-/** Quick tests that spare most texts LONG_NUMBER. The class is repeated 16 times, because V8 then skips ahead. */
+/** A quick test before the slower LONG_NUMBER. V8 runs 16 copies of the class faster than `{16}`. */
 const MANY_DIGITS = new RegExp('[\\d.]'.repeat(16));
 const TINY_NUMBER = /\d[eE]-\d\d\d+[\s,\]}]/;
 
@@ -145,7 +145,6 @@ function validateJson(value: unknown, depth = 0, count = { values: 0 }): Violati
   return undefined;
 }
 
-/** Writes a value that `checkValue` has passed. */
 export function encode(value: unknown): Payload {
   const payload = payloadOfText(JSON.stringify(value));
   if (payload.bytes.length <= PAYLOAD_BYTES_MAX) return payload;

@@ -1,4 +1,7 @@
-/** Remembers the JSON that a definition has converted into an object, so that sending the object on does not convert it again. */
+/**
+ * Remembers the original JSON of each object that a schema has transformed, so that producing the
+ * object to another topic does not apply the transform twice.
+ */
 import { DEPTH_MAX } from '../limits.ts';
 import { memberOf } from './parts/part.ts';
 import { isRecord } from './payload.ts';
@@ -10,7 +13,7 @@ export interface Reading {
   readonly output: unknown;
   /** The JSON that the record holds, before the schema's transforms and defaults. */
   readonly input: unknown;
-  /** Whether a value of the record was converted. Otherwise the output has only gained members. */
+  /** Whether the schema changed or removed a value. If false, it only added some, such as defaults. */
   readonly isConverted: boolean;
   /** Whether a conversion has kept the type, as from cents to euros, so that the output could pass for an input. */
   readonly keepsType: boolean;
@@ -18,7 +21,7 @@ export interface Reading {
   readonly isFilled: boolean;
 }
 
-/** The map of readings is global, because topic definitions and streams may come from different bundles. */
+/** The key on `globalThis` under which all bundled copies of this module share one `readings` map. */
 const SHARED = Symbol.for('relevo.readings');
 const readings: WeakMap<object, Reading> = Reflect.get(globalThis, SHARED) ?? new WeakMap();
 Reflect.set(globalThis, SHARED, readings);
@@ -40,7 +43,7 @@ export const hasReadings = (value: unknown, depth = 0): boolean =>
     readings.has(value) ||
     Object.values(value).some((member) => hasReadings(member, depth + 1)));
 
-/** Notes the output and each object in it that differs from its input. Returns undefined if nothing differs. */
+/** Remembers the JSON `input` from which `output` and its nested objects were parsed. Undefined if they are equal. */
 export function noteReading(output: unknown, input: unknown, depth = 0): Reading | undefined {
   if (output === input || depth > DEPTH_MAX) return undefined;
   let [differs, isConverted, keepsType] = [
@@ -69,7 +72,7 @@ export function noteReading(output: unknown, input: unknown, depth = 0): Reading
   return reading;
 }
 
-/** Lets a copy of an object count as read from the same JSON. */
+/** Remembers that `copy` was parsed from the same JSON as `original`. */
 export function copyReading(original: object, copy: object): void {
   const reading = readings.get(original);
   if (reading !== undefined) readings.set(copy, { ...reading, output: copy });

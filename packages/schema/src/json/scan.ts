@@ -23,7 +23,7 @@ const [OPEN_ARRAY, BACKSLASH, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = [
 const WORDS = [true, false, null].map((value) => ({ value, bytes: Buffer.from(String(value)) }));
 
 interface Property {
-  /** The name with its quotes. */
+  /** The property's name as JSON in UTF-8, including its quotes. */
   readonly bytes: Uint8Array;
   readonly node: Node;
   readonly requiredBit: number;

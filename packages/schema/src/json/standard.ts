@@ -68,14 +68,14 @@ export function standardSchema<In, Out>(
     try {
       return withDefaults(whole, given, { onUnstored });
     } catch (error) {
-      // A later transform may turn a default that cannot be stored into an input.
+      // A default has no JSON form of its own. Try to derive the JSON from the whole parsed output.
       const output = parse(given);
       const form = asSent(whole, root, given, output);
       if (isFaithful(form, output)) return form;
       throw error;
     }
   };
-  /** Adds the defaults and normalized strings of a whole-object transform, which only its output reveals. */
+  /** Copies into the JSON to store what only the parsed output shows: added fields and cleaned-up strings. */
   const completed = (stored: unknown, output: unknown): unknown => {
     for (const withStrings of [true, false]) {
       const full = filled(stored, output, withStrings);
@@ -123,7 +123,7 @@ export function standardSchema<In, Out>(
       const stored = payload ? withDoubles(decode(payload).value) : value;
       const output = whole.run(stored);
       const found = conversionIn(value, stored, output);
-      // Only the stored form tells a normalization, such as `trim`, from a real conversion.
+      // Check again with the JSON that would be written, so that `trim` and the like do not count.
       return found && !payload ? conversionIn(value, storedForm(value), output) : found;
     },
     reader(writer, onDropped) {

@@ -12,7 +12,7 @@ import { same } from './same.ts';
 const CLOCK_TICK_MS = 2;
 /** Matches what may be today's date, which varies too slowly to observe. Constant dates tend to be 1970 or 9999. */
 const RECENT_DATE = /^20[2-8]\d-\d\d-\d\d/;
-/** For each subschema, the input that was last found to give a constant output, and that output. */
+/** Caches the last input and output for which `isConstant` was true, for each subschema. */
 const constants = new WeakMap<Part, { readonly input: unknown; readonly output: unknown }>();
 
 interface Hooks {
@@ -22,7 +22,7 @@ interface Hooks {
   readonly onUnstored?: (path: Path) => void;
 }
 
-/** Finds a field that a record lacks, and whose default is a date or is seen to vary. */
+/** Finds a missing field whose default is computed: it is a recent date, or differs between two calls. */
 export function computedField(whole: Part, input: unknown): Path | undefined {
   let found: Path | undefined;
   const onAbsent: Hooks['onAbsent'] = (part, value, path) => {
@@ -34,12 +34,12 @@ export function computedField(whole: Part, input: unknown): Path | undefined {
   try {
     withDefaults(whole, input, { onAbsent });
   } catch {
-    // A reader ignores the error for a default that a writer could not have stored.
+    // Ignore a default that has no JSON form: no producer could have put it into the record.
   }
   return found;
 }
 
-/** Fills in the defaults. Throws a `PayloadError` for a computed one that no record can hold. */
+/** Fills in the defaults. Throws a `PayloadError` if one varies between calls and cannot be written as JSON. */
 export function withDefaults(
   part: Part,
   value: unknown,
@@ -72,7 +72,8 @@ export function withDefaults(
       const option = chosen(options, value);
       const filled = option ? withDefaults(option, value, hooks, path) : value;
       if (filled === value || chosen(options, filled) === option) return filled;
-      // With its defaults, the value fits an earlier option.
+      // The defaults make the value match another union option. Keep them only if it parses the
+      // same.
       return same(part.run(filled), option?.run(filled))
         ? filled
         : leftToReaders(part, value, path);
@@ -94,7 +95,7 @@ export function withDefaults(
   }
 }
 
-/** Applies idempotent steps, such as `trim`, to a value with its defaults. `output` is the part's result for it. */
+/** Applies the schema's idempotent transforms, such as `trim`, to `value`. `output` is `part.run(value)`. */
 export function cleaned(part: Part, value: unknown, output: unknown, path: Path = []): unknown {
   if (output === INVALID) return value;
   const { shape } = part;
@@ -135,14 +136,14 @@ export function cleaned(part: Part, value: unknown, output: unknown, path: Path 
 const chosen = (options: readonly Part[], value: unknown): Part | undefined =>
   options.length === 1 ? options[0] : options.find((option) => option.run(value) !== INVALID);
 
-/** Returns the output if the step is idempotent. A non-JSON value, such as a Date, becomes JSON that parses alike. */
+/** Picks what to store: `output` if parsing it again changes nothing, or else `value`, as JSON if possible. */
 function settled(part: Part, value: unknown, output: unknown): unknown {
   if (!isJsonValue(value)) {
     const input = output === undefined ? INVALID : part.inputFor(output);
     return input === INVALID ? value : input;
   }
   if (same(value, output) || !isJsonValue(output) || !same(part.run(output), output)) return value;
-  // An output that lacks a default may seem stable only because the clock has not moved yet.
+  // Do not store an output that still needs a default: one like `Date.now()` would differ later.
   return withDefaults(part, output) === output ? output : value;
 }
 

@@ -35,7 +35,7 @@ export function jsonSchema<T = unknown>(
       definition: ('schema' in each ? each.schema : each).definition,
     })),
   };
-  // Text skips the strict checks, because it may come from a registry that imported it so.
+  // A schema given as text skips the strict checks, because it may come from a laxer registry.
   const { root } = compile(sourceOf(definition), {
     strict: typeof schema !== 'string',
     compilePattern,

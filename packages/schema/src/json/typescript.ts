@@ -10,7 +10,6 @@ import { compilePattern } from './pattern.ts';
 export function generateJsonSchema(name: string, definition: SchemaDefinition): GeneratedCode {
   const writer = new TypeWriter(name, compile(sourceOf(definition), { compilePattern }).root);
   const lines = writer.declarations();
-  // Each definition is written once, however many others refer to it.
   const constants = new Map<SchemaDefinition, string>();
   const referencesOf = ({ references }: SchemaDefinition): string =>
     `[${references.map((each) => `{ name: ${quote(each.name)}, subject: ${quote(each.subject)}, definition: ${constantOf(each.definition)} }`).join(', ')}]`;
@@ -37,7 +36,7 @@ export function generateJsonSchema(name: string, definition: SchemaDefinition): 
 
 class TypeWriter {
   readonly #prefix: string;
-  /** The root and the targets of references have names, so that cycles end. */
+  /** The TypeScript names of the root and of each `$ref` target. Recursive types need them. */
   readonly #names = new Map<Node, string>();
   readonly #taken = new Set<string>();
 

@@ -154,7 +154,8 @@ function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: Budget
   let size = isNumeric(value) ? value : 0;
   if (typeof value === 'string') {
     size = value.length;
-    // Lengths count code points. That matters only near the limit.
+    // JSON Schema counts code points, not UTF-16 units. Count them only if it can change the
+    // result.
     if (size >= Number(limit) && size <= 2 * Number(limit)) {
       budget.spend(size >> 2);
       for (let at = 0; at < value.length; at++) if ((value.codePointAt(at) ?? 0) > 0xffff) size--;

@@ -17,7 +17,7 @@ const CUT = 'the data ends inside the field';
 const NO_FIELDS = new Layout();
 const { Varint, Bit64, LengthDelimited, StartGroup, EndGroup, Bit32 } = WireType;
 
-/** A writer may write only what its schema declares. A reader skips the fields and enum values of other versions. */
+/** How strictly to check: `writer` refuses unknown fields and enum values, and `reader` skips them. */
 type Role = 'writer' | 'reader';
 
 export function checkPayload(

@@ -66,7 +66,7 @@ export function compileDefinition(root: SchemaDefinition): Compiled {
   });
 }
 
-/** An unchecked schema is compiled without the options and imports that cannot be resolved. */
+/** Compiles a schema and its imports. With `unchecked`, it skips options and imports that cannot be resolved. */
 export function compile(
   { text: rootText, imports, unchecked }: SchemaSource,
   strict = false,

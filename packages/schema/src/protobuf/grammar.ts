@@ -128,7 +128,6 @@ export class Grammar extends Tokens {
     }
   }
 
-  /** Reads the name of a declaration, and adds the declaration to its list. */
   #declare<T extends Declaration & { name: string }>(list: T[], declaration: T): T {
     this.#parsed.positions.set(declaration, this.at);
     declaration.name = this.identifier();

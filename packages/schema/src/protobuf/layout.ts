@@ -8,13 +8,13 @@ import { scalarName, wireTypeOf } from './scalars.ts';
 import type { ScalarName } from './scalars.ts';
 
 export interface Field {
-  /** The key and the value of a map have the map's descriptor. */
+  /** The field's descriptor. For the key or value of a map entry, it is that of the map field. */
   readonly desc: DescField | DescExtension;
   /** The name of an extension is its full name in brackets. */
   readonly name: string;
   readonly number: number;
   readonly wireType: WireType;
-  /** An enum is an `int32`, and a message is `bytes`. */
+  /** The field's scalar type. An enum counts as `int32`, and a message as `bytes`. */
   readonly scalar: ScalarName;
   readonly enum: DescEnum | undefined;
   readonly message: Layout | undefined;
@@ -150,7 +150,7 @@ export const indexesOf = ({ parent, file, proto }: DescMessage): number[] =>
     ? [file.proto.messageType.indexOf(proto)]
     : [...indexesOf(parent), parent.proto.nestedType.indexOf(proto)];
 
-/** The messages that indexes can mean. There may be two, because some serializers count map entries and others do not. */
+/** Resolves Confluent's message indexes. There may be two results, as only some serializers count map entry types. */
 export function messagesAt(file: DescFile, layouts: Layouts, indexes: readonly number[]): Layout[] {
   let counted = file.messages[indexes[0] ?? 0];
   let uncounted = counted;

@@ -35,7 +35,7 @@ const singleFields = (option: Option): Option[] =>
     ? option.value.map((field) => ({ ...option, value: [field] }))
     : [option];
 
-/** Sets the custom options if `layouts` is given, and else the standard ones, on which the layouts depend. */
+/** Writes parsed options into the descriptors: the standard ones without `layouts`, and the custom ones with it. */
 export function setOptions(
   file: ParsedFile,
   layouts: Layouts | undefined,
@@ -43,7 +43,7 @@ export function setOptions(
   failAt: FailAt,
 ): void {
   const writer = new BinaryWriter();
-  /** `Seen` holds the fields that are set, each under its oneof if it has one. */
+  /** Tracks the option fields already set, to refuse duplicates. Fields of a oneof share one entry. */
   type Seen = Map<object, { field: Field; inner: Seen }>;
   const write = (layout: Layout, options: Option[], scope: string, seen: Seen): void => {
     for (const { at, name, isExtension, value } of options) {

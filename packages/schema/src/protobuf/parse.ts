@@ -26,7 +26,7 @@ export function parseProtobuf(source: SchemaSource, options?: ParseOptions): Sch
   try {
     const given = compiled(source.text);
     const canonical = new Printer(given, 'declared').file();
-    // Compile the canonical text too: it is stored, so it must fit the limits and sets behaviour.
+    // The registry stores the canonical text, so compile that too, and check it against the limits.
     return new ProtobufSchema(canonical, canonical === source.text ? given : compiled(canonical));
   } catch (error) {
     // protobuf-es refuses some descriptors with a plain Error.

@@ -1,6 +1,7 @@
 /**
- * Prints a linked descriptor as .proto text. Records name their message by its position, so messages keep their order.
- * Maps and groups declare nested messages too; hence a nested message is printed before the first of them that follows it.
+ * Prints a descriptor as .proto text. Nested messages must keep their order, because records refer
+ * to them by index. Map and group fields implicitly declare nested messages too, so the explicit
+ * ones are printed in the right places between those fields.
  */
 import { protoCamelCase } from '@bufbuild/protobuf/reflect';
 import type * as pb from '@bufbuild/protobuf/wkt';

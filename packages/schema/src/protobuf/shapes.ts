@@ -8,7 +8,7 @@ import { joined } from './layout.ts';
 import { integerOf, isWellFormed, scalarName } from './scalars.ts';
 import { fail } from './values.ts';
 
-/** Returns the shape of one value of a field. A Struct is a JSON object, and a single wrapper is its scalar. */
+/** Returns how protobuf-es represents a field's value: a Struct as JSON, and a wrapper like Int32Value unboxed. */
 export function shapeOf({
   message,
   scalar,

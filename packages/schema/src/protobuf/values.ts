@@ -56,7 +56,7 @@ export function readFields(
         reader.skip(tag[1], tag[0], DEPTH_MAX);
         end = reader.pos;
       }
-      // Each level of groups walks the bytes again to find its end.
+      // Charge the work budget for this scan, which is repeated for each level of nested groups.
       spend((end - start) / 16);
       values.push(bytes.subarray(start, end));
     } else if (wireType === field.wireType) values.push(reader[field.scalar]());

@@ -1,4 +1,4 @@
-/** Repeats the calls of a test for an application that is stopped while the records are written. */
+/** Replays a test's input as a backlog, as if the application had been down, and compares the results. */
 import { messageOf } from '@relevo/base/errors';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { Plan } from '../topology/plan.ts';
@@ -13,10 +13,10 @@ export interface Call {
   readonly wallMs: number;
 }
 
-/** The run with restarts has about this many outages. */
+/** About how many times the application is restarted while a test's input is replayed. */
 const OUTAGES = 4;
 
-/** Rejects if a run ends with other outputs or stores than the live one. */
+/** Replays the test's calls as one backlog, then with restarts. Rejects if outputs or stores differ from `live`. */
 export async function compareWithBacklog(
   live: Simulation,
   newPlan: () => Plan,
@@ -47,7 +47,7 @@ export async function compareWithBacklog(
   }
 }
 
-/** Advice on `lateness`. It is given even for equal late counts, as a record may miss only some hopping windows. */
+/** Returns a hint for the error message if the options `lateness` and `idle` could have made the runs differ. */
 function latenessAdvice(live: Simulation, other: Simulation): string {
   const { settings, steps } = live.plan.graph;
   const isRepeatable = settings.lateness === 'plain' && settings.idleMs === Infinity;

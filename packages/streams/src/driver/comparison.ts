@@ -11,12 +11,12 @@ export class Comparison {
   readonly #clean: Simulation;
   readonly #other: Simulation;
   readonly #hasSameClock: boolean;
-  /** For the records of each topic of each run: how many were compared. */
+  /** How many records of each topic's list have already been compared. */
   readonly #compared = new Map<readonly LoggedRecord[], number>();
   /** By store: the entries on which both runs have agreed. */
   readonly #agreed = new Map<string, Map<string, string>>();
 
-  /** Some outputs get the clock's time, so timestamps only count if both runs have the same clock. */
+  /** Timestamps are compared only with `hasSameClock`, because some outputs are stamped with the current time. */
   constructor(clean: Simulation, other: Simulation, options: { readonly hasSameClock: boolean }) {
     this.#clean = clean;
     this.#other = other;

@@ -35,12 +35,11 @@ export class Faults {
     this.seed = seed;
   }
 
-  /** Every run begins with a crash before the commit of its first record, and one after it. */
+  /** Whether the first two faults are still being injected: a crash before the first commit, and one after it. */
   get isOpening(): boolean {
     return this.#total < 2;
   }
 
-  /** Returns a pseudo-random integer from 0 to `count - 1`. */
   below(count: number): number {
     return (
       createHash('sha256')

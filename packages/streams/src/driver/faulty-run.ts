@@ -1,4 +1,7 @@
-/** The second run of a driver with a seed. After each call, its outputs and stores must equal those of the run without faults. */
+/**
+ * With the option `seed`, the test driver also runs the topology with injected crashes and
+ * rebalances. After each call, the outputs and stores must equal those of the normal run.
+ */
 import { messageOf } from '@relevo/base/errors';
 import type { Plan } from '../topology/plan.ts';
 import { Comparison } from './comparison.ts';

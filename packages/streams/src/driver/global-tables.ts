@@ -1,4 +1,4 @@
-/** The global tables of a simulated application. They catch up before each turn of a task. */
+/** The global tables in the test driver. They read their topics to the end each time before a task runs. */
 import { assert } from '@relevo/base/assert';
 import type { Counters } from '../metrics.ts';
 import { GlobalStore } from '../state/global-store.ts';

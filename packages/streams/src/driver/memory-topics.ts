@@ -45,7 +45,6 @@ export class MemoryTopic {
     return offset;
   }
 
-  /** Appends the record to its partition, and returns its offset. */
   append({ key, value, headers, timestamp, ...given }: PreparedRecord): number {
     const count = this.partitions.length;
     const partition =

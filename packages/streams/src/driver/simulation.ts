@@ -36,11 +36,11 @@ interface Running {
 }
 
 const ROUNDS_MAX = 10_000;
-/** After a restart, each task gets about this many turns in a random order. */
+/** After a restart, tasks run in random order about this many times each, so that they catch up unevenly. */
 const UNEVEN_TURNS = 8;
 const WRITTEN_MAX = 2_000_000;
 const BYTES_MAX = 4 * 1024 * 1024;
-/** The limits in a run with faults. They are small, so that checkpoints also fall between one watermark's timers. */
+/** The limits when faults are injected. They are small, to force commits even between timers that fire together. */
 const FAULTY = { bytesMax: 4_096, keysInMemoryMax: 64, recordsMax: 20 };
 
 export class Simulation implements TaskHost, StoreHost {
@@ -136,7 +136,6 @@ export class Simulation implements TaskHost, StoreHost {
     this.#woken.resolve();
   }
 
-  /** Ignores warnings, because tests read the counters instead. */
   warn(): void {}
 
   partitionsOf({ partitions }: Stage): readonly number[] {
@@ -153,7 +152,7 @@ export class Simulation implements TaskHost, StoreHost {
     return { partition, isLocal: true, address: this.plan.graph.settings.address || undefined };
   }
 
-  /** Runs a task's turn, and returns whether it committed. `unfetched` gives the lag to leave for a later turn. */
+  /** Runs a task on the available records, and returns whether it committed. `unfetched` says how many to withhold. */
   async #turn(slot: Slot, unfetched: (lag: number) => number = () => 0): Promise<boolean> {
     await this.#globals.catchUp();
     const { commits, recordsWritten } = this.counters;
@@ -214,7 +213,8 @@ export class Simulation implements TaskHost, StoreHost {
   }
 
   async #commit(slot: Slot, { task, sources }: Running, checkpoint: Checkpoint): Promise<void> {
-    // Inject faults only after real work: a new task repeats its watermark, which would loop.
+    // Inject a fault only if records were read or written. A restarted task always commits its
+    // watermark again, so crashing on that commit could go on for ever.
     const hasWorked =
       sources.some(({ log }) => (checkpoint.offsets.get(log.topic) ?? 0) > log.committedOffset) ||
       checkpoint.counters.recordsWritten > 0;
@@ -269,7 +269,7 @@ export class Simulation implements TaskHost, StoreHost {
   }
 }
 
-/** Sorts the stages, with their indexes, upstream first. A reader that ran first would think its writer caught up. */
+/** Sorts the stages upstream first. One that ran too early would take its empty input for being caught up. */
 function writersFirst(plan: Plan): (readonly [number, Stage])[] {
   const depthOf = (stage: Stage): number => {
     const found = new Set([stage]);

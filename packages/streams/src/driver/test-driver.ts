@@ -47,7 +47,7 @@ export interface TestDriverOptions {
   readonly tracing?: boolean;
 }
 
-/** Keys and values are written as the source reads them; bytes are written as they are. */
+/** An input record. Its key and value are serialized in the input topic's format, unless they are bytes already. */
 export interface TestInput {
   readonly key?: KeyInput | Uint8Array;
   readonly value: unknown;
@@ -76,7 +76,10 @@ export interface TestOutput<Value> {
 
 const PARTITIONS_MAX = 1_000;
 
-/** Runs an application without a broker, on a virtual clock. A function is called again after each fault, like a new process. */
+/**
+ * Runs an application without a broker, on a virtual clock. If `app` is a function, it is called
+ * again after each injected fault, to simulate a new process.
+ */
 export const testDriver = (
   app: StreamsApp | (() => StreamsApp),
   options: TestDriverOptions = {},
@@ -93,7 +96,6 @@ export class TestDriver {
   readonly #history: Call[] = [];
   readonly #isTraced: boolean;
   readonly #calls = new Semaphore(1);
-  /** For each output topic: how many records were read. */
   readonly #outputs = new Map<string, { read: number }>();
 
   constructor(app: StreamsApp | (() => StreamsApp), options: TestDriverOptions) {
@@ -186,7 +188,6 @@ export class TestDriver {
       throw unknownName('the application does not write', topic, [...this.#outputs.keys()]);
     const records = this.#clean.topic(topic).records.slice(output.read);
     output.read += records.length;
-    // The caller's type parameter says what was written.
     return records.map(
       (record) =>
         ({

@@ -1,14 +1,16 @@
 /**
- * Makes sure that a task goes on where the state has left off: in the same topics, and at offsets that the application has
- * committed itself.
+ * Checks that a task's offsets still match its state stores: the topics are the same, and the
+ * application has committed the offsets itself.
  *
- * Those offsets have metadata, and offsets that a tool has set have none. A partition without them is either new, or its
- * records would count twice or not at all. Only something outside of the group can tell which. So the first transaction of
- * each task also writes the names of its partitions to the compacted topic `ID.streams-inputs`, if they feed a store.
+ * Its own offsets have metadata, and those that a tool has set have none. Without metadata, a
+ * partition is either new, or its offset was reset, so that records would count twice or not at
+ * all. To tell which, each task's first transaction writes the names of its partitions that feed a
+ * store to the compacted topic `ID.streams-inputs`.
  *
- * A store must also not miss records that a version without it has consumed. So an offset's metadata lists the stores of
- * the version that took the last event, unless that is the first version. A store that is not listed is either new or has a
- * gap. To tell which, a task writes `PARTITION STORE` to the same topic when it begins to feed a store that was added.
+ * A store also misses records while a version of the application without that store runs. So an
+ * offset's metadata lists the stores of the version that processed the last event, unless that is
+ * the first version. An unlisted store is either new or has missed records. To tell which, a task
+ * writes `PARTITION STORE` to the same topic when it first feeds an added store.
  */
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
@@ -51,7 +53,7 @@ export class Continuity {
     }
   }
 
-  /** Throws if a topic is not the one with which this instance started. It may have been frozen during a reset. */
+  /** Throws if a topic was recreated, failed over or restored since this instance started. */
   async checkTopics(
     { changelogs }: Stage,
     sources: readonly { readonly topic: string; readonly topicId: string | undefined }[],
@@ -71,7 +73,7 @@ export class Continuity {
         throw mistake(`"${topic}" was moved or restored while this instance ran; restart it`);
   }
 
-  /** Says what to do if state and offsets do not fit. The answer only holds if nobody else has got the partitions meanwhile. */
+  /** Returns an error message if the offsets do not match the stores. Check afterwards that we still own `sources`. */
   async offsetProblem(
     sources: readonly OwnedPartition[],
     signal: AbortSignal,
@@ -124,7 +126,7 @@ export class Continuity {
       if (this.#fedStores.has(topic)) this.#mark(partitionName(topic, partition), task);
   }
 
-  /** Adds the new stores to the checkpoint that has the task's first event of this partition. */
+  /** Writes to the `streams-inputs` topic that newly added stores have begun to get this partition's records. */
   markAsFeeding(source: OwnedPartition, task: TaskState): void {
     for (const store of this.#unlistedStores(source))
       this.#mark(`${partitionName(source.topic, source.partition)} ${store}`, task);

@@ -15,7 +15,6 @@ import { historyProblems, leftBehindProblems } from './history.ts';
 
 export interface Deployment {
   readonly plan: Plan;
-  /** All topics that the application reads or writes. */
   readonly topics: ReadonlyMap<string, DeployedTopic>;
   readonly topology: StoredTopology;
   /** The topology that was stored when this instance started. */
@@ -49,14 +48,14 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   );
   const next = { ...described, internalTopics, topicIds, timelines };
   const topology = successor(previous ?? next, next);
-  // An older version may be just a standby, so its topology is stored only when it takes over.
+  // Do not overwrite a newer stored topology yet. `takeOver` does if this instance gets partitions.
   const isOlder = (topology.epoch ?? 0) < (previous?.epoch ?? 0);
   if (!isOlder && JSON.stringify(topology) !== JSON.stringify(previous))
     await store(relevo, graph, topology);
   return { plan, topics, topology, previous };
 }
 
-/** Rechecks the stored topology before working on new partitions, which another version may have had meanwhile. */
+/** Checks the stored topology again after a rebalance, as another version of the application may have run since. */
 export async function takeOver(
   { plan, topology, previous }: Deployment,
   relevo: Relevo,
@@ -149,7 +148,7 @@ async function problemsOf(
   relevo: Relevo,
 ): Promise<string[]> {
   const next = plan.describe();
-  // Whether the stores of a known version have missed records is decided for each partition, by `Continuity`.
+  // A rollback to an earlier topology is allowed here. `Continuity` checks it for missed records.
   const isKnown = knownVersion(stored, next) !== undefined;
   const problems = isKnown ? [] : conflicts(stored, next, plan.graph.settings.retired);
   // If internal topics are missing, list again: another instance may have just created them.

@@ -8,7 +8,6 @@ import type { GlobalSource, GlobalStoreDeps } from '../state/global-store.ts';
 
 interface ReaderDeps extends GlobalStoreDeps {
   readonly relevo: Relevo;
-  /** Aborted when the instance has closed. */
   readonly signal: AbortSignal;
   fail(error: unknown): void;
 }

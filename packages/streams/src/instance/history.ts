@@ -1,6 +1,7 @@
 /**
- * Decides whether an application can go on after its topics were mirrored or restored. Its offsets, changelogs and results
- * are committed together, so they still fit each other if all of them have left their timelines at one moment.
+ * Decides whether an application can continue after a failover to a mirror, or a restore. Its
+ * offsets, changelogs and outputs are committed together, so they are still consistent if all those
+ * topics were cut off at the same moment.
  */
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedTopic } from '@relevo/client';
@@ -10,7 +11,7 @@ import { inputTopicsOf } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
 import type { Plan } from '../topology/plan.ts';
 
-/** Compares the topics with those of the last start. The offsets and the state belong to the `bound` ones. */
+/** Reports topics that were inconsistently failed over or restored, and those in `bound` that were recreated. */
 export function historyProblems(
   { topologyTopic, settings }: Graph,
   { topicIds = [], timelines = [], internalTopics }: StoredTopology,
@@ -29,7 +30,7 @@ export function historyProblems(
   if (replaced.length > 0)
     return replaced.map(({ topic }) => `"${topic}" was deleted and created again: use another id`);
   const moved = topics.find(({ topic, forks }) => internalTopics.includes(topic) && forks?.length);
-  // If only an input has forked, its reader notices by the leader epoch whether it was beyond the fork.
+  // If only input topics were failed over, the consumer detects lost records by the leader epoch.
   if (moved === undefined || moved.timeline.id === settings.acceptFork) return [];
   const unfit = topics.filter(({ topic, forks = [] }) =>
     forks.length === 0

@@ -278,7 +278,8 @@ export class Instance implements TaskHost, StoreHost {
   }
 
   async #commit(): Promise<void> {
-    // A closing instance announces no watermarks. If it is the last, they would remain as lag.
+    // A closing instance writes no watermarks to repartition topics: unread, they would show as
+    // lag.
     const isClosing = [...this.#assigned].every(({ isRevoked }) => isRevoked);
     const finished: AssignedTask[] = [];
     const taken = [...this.#assigned].flatMap((assigned) => {
@@ -355,7 +356,7 @@ export class Instance implements TaskHost, StoreHost {
       this.#fail(mistake(problem));
   }
 
-  /** A task begins when this instance has its partition of all topics of the stage. */
+  /** Starts a task for each partition number that this instance owns in all input topics of a sub-topology. */
   #openTasks(): void {
     if (this.#failure !== undefined) return;
     const deps = {

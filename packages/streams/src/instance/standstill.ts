@@ -21,7 +21,6 @@ export class StandstillWatch {
   readonly #stores: readonly StoredStore[];
   #timesReadMs = 0;
 
-  /** Starts the periodic checks, which run until `deps.signal` is aborted. */
   constructor(deps: StandstillDeps) {
     this.#deps = deps;
     this.#stores = deps.plan.describe().stores;
@@ -42,7 +41,7 @@ export class StandstillWatch {
           why: `the commit has waited for ${Math.round(forMs / 1_000)} s`,
         });
       }
-      // A partition with a full buffer is not fetched, so the member does not learn of its end.
+      // Look up the end offsets for the lag metric, as a blocked task's partitions are not fetched.
       for (const { topic, partition } of sources) {
         const [end] = await admin.listOffsets({ topic, partitions: [partition], signal });
         if (end !== undefined) endOffsets.set(topic, end.offset);

@@ -9,7 +9,7 @@ import type { Plan } from '../topology/plan.ts';
 export interface DeployedTopic extends TopicLimits {
   readonly topicId: string;
   readonly timelineId: string;
-  /** A short prefix for local store keys. It changes with the timeline, because a store may be beyond the fork. */
+  /** A short prefix for local store keys. It changes at a failover or restore, which may invalidate local state. */
   readonly id: string;
   readonly partitions: number;
   readonly tombstoneRetentionMs: number;
@@ -38,7 +38,6 @@ const CONFIGS = {
   stream: {},
 } satisfies Record<string, TopicConfig>;
 
-/** The settings of a topic that the application creates. */
 export const configOf = (plan: Plan, topic: string): TopicConfig => CONFIGS[contentOf(plan, topic)];
 
 export function deployedTopic({
@@ -69,7 +68,6 @@ export function deployedTopic({
   };
 }
 
-/** Says why the application cannot run with this topic. */
 export function topicProblem(plan: Plan, topic: string, found: DeployedTopic): string | undefined {
   const content = contentOf(plan, topic);
   const planned = plan.topics.get(topic);
@@ -82,11 +80,11 @@ export function topicProblem(plan: Plan, topic: string, found: DeployedTopic): s
   return undefined;
 }
 
-/** Says how the topic can lose something that the application relies on. The user may want it so. */
+/** Yields warnings about topic settings that can lose data, such as retention on a table's topic. */
 export function* topicWarnings(plan: Plan, topic: string, found: DeployedTopic): Generator<string> {
   const content = contentOf(plan, topic);
   const { expires, needsKey: isCompacted, keepsTimestamps } = found;
-  // Find the stores that the topic feeds directly. Steps after a table get its rows instead.
+  // Find the stores that get this topic's records without another store in between.
   const stores = plan.graph.steps.filter(
     (step) =>
       step.store !== undefined &&

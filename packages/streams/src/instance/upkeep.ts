@@ -17,14 +17,15 @@ export interface UpkeepDeps {
 }
 
 const QUIET_INTERVAL_MAX_MS = 1_000;
-/** A longer pause between two rounds means that the cluster or this process stood still. */
+/** A longer gap between two checks for idle partitions means that the cluster was down, or this process paused. */
 const OUTAGE_MS = 3_000;
 const PURGE_INTERVAL_MS = 30_000;
 
 /**
- * Advances the event time of idle partitions. The other partitions' delays are read one round
- * before the leader confirms a partition's end, so it has nothing unread that predates their
- * records. After an outage, the idle timeout restarts, because producers may still hold records.
+ * Periodically advances the event time of idle partitions, following that of the other partitions.
+ * Their times are read first, and only then is the idle partition confirmed to have no new records,
+ * so time never passes an unread record. After an outage, the idle timeout restarts, because
+ * producers may still have records to send.
  */
 export function watchQuietPartitions(deps: UpkeepDeps): void {
   const { plan, admin, member, signal } = deps;

@@ -21,7 +21,7 @@ interface AsyncStep {
   readonly backoff: RetryPolicy;
 }
 
-/** How many events the step holds, as a multiple of the concurrency. Some wait for their key or for earlier ones. */
+/** How many events `mapAsync` may hold, running or queued, as a multiple of its concurrency. */
 const BACKLOG_FACTOR = 4;
 const RANDOM = { float: Math.random };
 
@@ -122,6 +122,5 @@ class CallInfo implements RecordInfo, AsyncCall {
   }
 }
 
-/** Creates an error named `TimeoutError`, as `AbortSignal.timeout` does. */
 const timeoutError = (timeoutMs: number): Error =>
   new DOMException(`the call exceeded its timeout of ${durationText(timeoutMs)}`, 'TimeoutError');

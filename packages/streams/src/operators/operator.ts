@@ -26,7 +26,7 @@ export interface Operator {
   onTimer?(timeMs: number, name: string, value: unknown): void;
   /** A timer fires when the watermark is this many ms past its time. Default: 0. */
   readonly graceMs?: number;
-  /** Closed windows are deleted this much later than timers of the same time fire. Undefined: the step has none. */
+  /** How long a window stays in the store after it has closed. Undefined if the step keeps no closed windows. */
   readonly retentionMs?: number;
   onExpired?(timeMs: number, name: string): void;
   /** Handles the watermark, minus `graceMs`. Default: that time is passed on to the next steps. */
@@ -53,10 +53,9 @@ export interface OperatorContext {
   /** Whether the event has a key. One without a key is counted in `recordsWithoutKey`. */
   hasKey(event: Event): event is Event<string>;
   late(event: Event): void;
-  /** Counts an event for which a join has found nothing. */
   unmatched(): void;
   warn(event: string, why: string): void;
-  /** Handles a failure that was reported before. Stops the task if `onError` says so, and does nothing else. */
+  /** For an error that `failed` has already handled: stops the task if `onError` says so, but writes no dead letter. */
   failedAgain(event: Event, error: unknown): void;
   /** Applies `onError` to an event that has failed. */
   failed(event: Event, error: unknown): void;
@@ -71,7 +70,6 @@ export interface TaskContext {
   /** Whether the current event's timestamp is an outlier, ahead of the records around it in its partition. */
   isEventAhead: boolean;
   readonly wallMs: number;
-  /** Aborted when the task has ended. */
   readonly signal: AbortSignal;
   readonly spans: Spans | undefined;
   globalRow(table: string, key: string): unknown;
@@ -105,7 +103,7 @@ export interface RowLayout {
 export interface WindowLayout {
   readonly kind: 'windows';
   readonly codec: Codec;
-  /** A record belongs to the windows that are at most this far from its timestamp. */
+  /** The session gap, or 0 for other windows. A record this close to a session belongs to it. */
   readonly gapMs: number;
   overlaps(window: Windowed<unknown>, period: Period): boolean;
   /** Returns at least the key's windows that overlap the period, or undefined if a scan is cheaper. */
@@ -114,7 +112,7 @@ export interface WindowLayout {
     key: string,
     period: Period,
   ): Windowed<unknown>[] | undefined;
-  /** The key ranges to scan for the period's windows. Open ones come first, so one that closes is not missed. */
+  /** The store's key ranges to scan. Open windows come first, so that one that closes during the scan is found. */
   ranges(period: Period): readonly KeyRange[];
   /** Whether the entry may differ between two runs that give the same results. */
   isIncidental?(entry: string): boolean;

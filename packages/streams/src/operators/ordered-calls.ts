@@ -7,7 +7,7 @@ import type { Event, OperatorContext } from './operator.ts';
 
 interface Call {
   readonly isAhead: boolean;
-  /** Passes the call's outcome on. It is set when the call has ended. */
+  /** Hands the call's result to the next step, or its error to `onError`. Undefined while the call is running. */
   deliver?: () => void;
   /** The latest watermark that arrived between this call and the next one. */
   watermarkMs?: number;
@@ -28,7 +28,7 @@ export class OrderedCalls {
     return this.#calls.size === 0;
   }
 
-  /** Resolves when the call has ended. Its rejection, and what `use` throws, follow the policy for errors. */
+  /** Queues a call, and passes its result to `use` after those of earlier calls. Errors of both go to `onError`. */
   async add<Result>(
     event: Event,
     result: Promise<Result>,

@@ -1,8 +1,10 @@
 /**
- * The user's own step. The entry `:KEY` is a key's state. The effects of a call are collected, and applied if it returns.
+ * The `process` step. A key's state is stored under `:KEY`. What a handler emits or changes takes
+ * effect only if it returns without throwing.
  *
- * A timer's value is 0, unless it was set in the past under the plain rule. Then it is the time of the partition that set it, which
- * decides whether its results are late. The watermark at its firing would differ between runs.
+ * A timer's stored value is normally 0. With `lateness: 'plain'`, a timer that is set in the past
+ * stores the input partition's event time instead. That decides whether its outputs are late,
+ * because the watermark at which it fires varies between runs.
  */
 import { invalid } from '@relevo/client/internal';
 import type { KeyedProcessor, KeyedStep } from '../api.ts';
@@ -16,7 +18,7 @@ import type { CreateOperator, Event, RowLayout } from './operator.ts';
 export type AnyProcessor = KeyedProcessor<unknown, string, unknown, unknown>;
 type Step = KeyedStep<string, unknown, unknown>;
 
-/** No checkpoint can fall between the timers that one record fires, and a timer may repeat for years. */
+/** The most overdue timers to fire before one record. They share a transaction, and each may set another. */
 const OVERDUE_MAX = 10_000;
 
 export const processLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix: ':', codec });
@@ -26,7 +28,11 @@ export const process =
   (context) => {
     const { store, timers, task } = context;
 
-    /** Runs a handler. If it clears a timer due by `passedMs`, applies nothing and returns that timer's time. */
+    /**
+     * Runs a user's handler and applies its effects. If it clears a timer that was already due at
+     * `passedMs`, the effects are discarded and that timer's time is returned, so that the caller
+     * can fire it first.
+     */
     const call = (
       key: string,
       event: Event,
@@ -96,7 +102,9 @@ export const process =
             fired < OVERDUE_MAX ? passedMs : NO_TIME,
           );
           if (overdueMs === undefined) return;
-          // Fire the overdue timer first, so that other partitions' progress does not matter.
+          // The handler tried to clear a timer that is due by this partition's time. Fire it and
+          // retry, so that the result does not depend on whether other partitions held the
+          // watermark back.
           const entry = timerKey(overdueMs, event.key);
           const setAtMs = store.get(entry);
           store.set(entry, undefined);

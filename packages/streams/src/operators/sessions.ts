@@ -1,13 +1,14 @@
 /**
- * Session windows. The entry `:KEY` lists the open sessions of a key, in the order of time. Each has a timer just after one
- * of its timestamps. A session that grows leaves its timer alone, and sets a new one when that fires.
+ * Session windows. The store entry `:KEY` lists a key's open sessions in time order. Each has a
+ * timer to close it. If the session has grown when that fires, a new timer is set.
  *
- * With a retention, the closed sessions of a key form a linked list. Each is a closed window at the first ms after its end, and
- * the entry `=KEY` has that time for the latest one.
+ * With a retention, a key's closed sessions form a linked list. Each is stored under its end time
+ * plus 1 ms, and the entry `=KEY` has that time for the latest one.
  *
- * Under the plain rule, a record's effect must not depend on how far other partitions have been read. So where partitions
- * interleave, a record is late by its own timestamp, even inside an open session. One that is on time reaches back by a gap, so
- * sessions close one gap later.
+ * With `lateness: 'plain'`, results must not depend on how far other partitions have been read. So
+ * if several partitions feed the step, a record's own timestamp decides whether it is late, even
+ * inside an open session. A record that is on time can extend a session that ended one gap earlier,
+ * so sessions stay open one gap longer.
  */
 import type { Windowed } from '../api.ts';
 import { unpack } from '../codec.ts';
@@ -96,7 +97,7 @@ export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowL
     return found.map((session) => windowed(key, session));
   },
   ranges: ({ fromMs }) => [
-    // The range starts after '9', because the empty key's entry is `:` itself.
+    // All open sessions (`:KEY`). The bounds are exclusive, and ':' lies between '9' and ';'.
     { after: '9', before: ';' },
     { after: closedKey(fromMs, ''), before: closedKey(Number.MAX_SAFE_INTEGER, '') },
   ],
@@ -116,9 +117,10 @@ function retain(
 ): void {
   const timeMs = session[1] + 1;
   const latestMs = store.get<number>(`=${key}`) ?? 0;
-  // After a change to a longer grace, a late record can open a session among the closed ones. The list must have no cycle.
+  // Skip a session older than the last closed one, which can happen after `grace` was raised.
+  // Adding it could create a cycle in the linked list of closed sessions.
   if (timeMs <= latestMs) return;
-  // The entry must not depend on whether an expired session has been deleted yet.
+  // Never link to an expired session, whether or not it is deleted yet, so that all runs agree.
   const previousMs = latestMs > timeMs - retentionMs ? latestMs : 0;
   closedWindows.set(closedKey(timeMs, key), { session, previousMs } satisfies Closed);
   store.set(`=${key}`, timeMs);

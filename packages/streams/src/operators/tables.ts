@@ -108,7 +108,7 @@ export const globalJoin =
     },
   });
 
-/** Computes a row for a lookup. `onError` saw any failure when the row changed, so a failing row counts as absent. */
+/** Calls `rowOf` for a lookup. If it throws, the row counts as absent; the error was reported when it changed. */
 function unlessFailed<First>(
   context: OperatorContext,
   key: string,

@@ -1,6 +1,6 @@
 /**
- * Tumbling and hopping windows. The sum of a key's window is the value of a timer at the window's end. With a retention, it
- * then moves to the closed windows, under the same time and name.
+ * Tumbling and hopping windows. Each window's aggregate is stored as the value of a timer that
+ * fires at the window's end. With a retention, it is then kept as a closed window for queries.
  */
 import type { Windowed } from '../api.ts';
 import { unpack } from '../codec.ts';

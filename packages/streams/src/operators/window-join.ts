@@ -20,7 +20,7 @@ import type { Event, Operator, OperatorContext } from './operator.ts';
 import { keepsUnmatched } from './tables.ts';
 import type { JoinKind } from './tables.ts';
 
-/** A stored record. An inner join has no "no match" timers: it sets `isUnmatched`, and counts that at expiry. */
+/** A record in the join's store. In an inner join, `isUnmatched` marks it for the `recordsUnmatched` metric. */
 type Stored = readonly [
   timestamp: number,
   partitionTimeMs: number,
@@ -106,7 +106,7 @@ export class WindowJoin implements Operator {
     this.#emitUnmatched(result(key, unpack(this.#codecs[side], own), timestamp), side);
   }
 
-  /** Holds the watermark back by the window's reach, because records with open windows can still give results. */
+  /** Emits the watermark minus the join window, because stored records that old can still produce results. */
   onWatermark(timeMs: number): void {
     this.#context.emitWatermark(timeMs - Math.max(this.#window.beforeMs, this.#window.afterMs));
   }

@@ -65,7 +65,8 @@ async function openFirstFree(directory: string, deps: DiskDeps): Promise<Classic
     try {
       const why = await findDamage(location, deps);
       if (why !== undefined) {
-        // The changing files of another instance can look damaged, but then its lock makes this fail.
+        // A database that another instance is writing can look damaged, but its lock protects it
+        // here.
         await LevelDb.destroy(location);
         deps.logger.warn('the local state is damaged, rebuilding it from the changelogs', {
           location,
@@ -95,7 +96,6 @@ class DiskStore implements LocalStore {
   readonly #db: ClassicLevel;
   readonly #positionKey: string;
   readonly #prefix: string;
-  /** The exclusive upper bound of this store's keys. */
   readonly #end: string;
 
   constructor(db: ClassicLevel, name: string) {

@@ -30,7 +30,6 @@ export interface GlobalStoreDeps {
   readonly settings: Settings;
   readonly counters: Counters;
   readonly registry?: Registry;
-  /** Aborted when the instance has closed. */
   readonly signal?: AbortSignal;
   warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
 }

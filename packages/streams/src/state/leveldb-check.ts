@@ -50,7 +50,7 @@ export async function findDamage(folder: string, deps: CheckDeps): Promise<strin
         if (sequence !== (next ?? sequence)) throw new Error('earlier writes are missing');
         next = sequence + batch.readUInt32LE(8);
       }
-      // No write can follow an empty log.
+      // If the first log is empty, later ones must be too. No sequence number matches -1.
       next ??= -1;
     }
     for (const number of tables) await checkTable(await read(fileName(number, 'ldb')), deps);

@@ -33,7 +33,6 @@ export interface LocalStore {
 
 export type ReadableStore = Pick<LocalStore, 'get' | 'keys' | 'keysInMemoryMax'>;
 
-/** All local stores of an instance. */
 export interface Storage {
   /** Identifies this storage for as long as its stores exist. */
   readonly id: string;

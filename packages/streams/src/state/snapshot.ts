@@ -9,7 +9,6 @@ const BYTES_MAX = 2048;
 const ITEM_BYTES = 16;
 
 export class Snapshot {
-  /** The approximate size of the value in memory. */
   bytes = 0;
   #value: unknown;
 
@@ -36,7 +35,7 @@ export class Snapshot {
     if (typeof value === 'number')
       return value === 0 ? 0 : Number.isFinite(value) ? value : undefined;
     if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
-    // An object that a schema has transformed is stored with its input, which a copy would lose.
+    // Do not copy an object that a schema has transformed: its original JSON must be stored too.
     if (typeof value !== 'object' || readingOf(value)?.keepsType) return undefined;
     if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
     return Object.getPrototypeOf(value) === Object.prototype

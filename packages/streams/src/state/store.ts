@@ -32,7 +32,7 @@ export class Store {
   readonly local: LocalStore;
   readonly #owner: StoreOwner;
   #cells = new Map<string, Cell>();
-  /** The cells of the last checkpoint. They stay as a cache, because their keys are likely to be used again. */
+  /** The entries used before the last checkpoint, kept as a cache because they are likely to be used again. */
   #sealed: ReadonlyMap<string, Cell> | undefined;
   #isApplied = true;
   /** The cell that was used last, cached because most writes follow a read of the same key. */

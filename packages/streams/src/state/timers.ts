@@ -1,9 +1,11 @@
 /**
- * A timer is an entry of a store whose key begins with its time: `@`, 11 digits in base 36, and a name. So timers are
- * committed with the state, and a window's entry is its own timer. Closed windows are a second series of timers, with `#`.
+ * A timer is a store entry whose key is `@`, its time as 11 digits in base 36, and a name. So
+ * timers are committed with the state, and sort by time. Closed windows expire in the same way,
+ * with `#`.
  *
- * The keys up to a horizon are also in a heap. When that is empty, the next ones are read from the local store. It may
- * have keys twice, and keys that were deleted: the store decides.
+ * The earliest keys, up to `#horizon`, are also in a heap, which is refilled from the local store
+ * when it is empty. The heap may hold duplicates and deleted keys, so each is checked against the
+ * store.
  */
 import { MinHeap } from './min-heap.ts';
 import type { Store } from './store.ts';
@@ -36,7 +38,6 @@ export class Timers {
   readonly #store: Store;
   readonly #heap = new MinHeap();
   readonly #prefix: string;
-  /** The exclusive upper bound of the timers' keys. */
   readonly #end: string;
   #horizon: string;
   #isLoading = false;
@@ -78,7 +79,7 @@ export class Timers {
   async load(): Promise<void> {
     const { local } = this.#store;
     const after = this.#horizon;
-    // Raise the horizon first, so that no timer is missed that is set or committed during the read.
+    // Let the heap accept all new timers from now on, so that none set during the read is missed.
     this.#isLoading = true;
     this.#horizon = this.#end;
     for (const key of this.#store.recentKeys())

@@ -1,4 +1,4 @@
-/** Tells all partitions of a repartition topic how far one of its writers has come. */
+/** Writes a task's event-time progress ("announcements") to all partitions of a repartition topic. */
 import { NO_TIME } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
 import { upstreamOf } from '../topology/graph.ts';
@@ -12,7 +12,7 @@ import type { TaskState } from './task-state.ts';
 const INTERVAL_MS = 250;
 const RENEWAL_MS_MIN = 1_000;
 
-/** How often an unchanged announcement is repeated. A topic gets at most one such record per ms. */
+/** How often a task repeats an unchanged watermark record. All tasks together write at most one per ms. */
 export const renewalIntervalMs = (
   { host, settings }: TaskState,
   writers: number,
@@ -57,7 +57,7 @@ export class Announcer {
     this.#renewalMs = renewalIntervalMs(node.task, stage.partitions, reader.partitions);
   }
 
-  /** Announces this writer's progress if due. A leaving task never reports "caught up", as records will pile up. */
+  /** Writes the task's progress to each partition, if due. With `isLeaving`, it never claims to have caught up. */
   announce(isLeaving: boolean): void {
     const { task, watermarkMs } = this.#node;
     const reachedMs =

@@ -5,7 +5,7 @@ import type { Event } from '../operators/operator.ts';
 export type RecordSource = Omit<OwnedPartition, 'progress' | 'isOpen'>;
 export type RawRecord = NonNullable<ReturnType<RecordSource['peek']>>;
 
-/** How long a record waits at most for others that may still be on their way, and would change its effect. */
+/** The longest time for which a record is held back in case related records, such as older ones, still arrive. */
 export const SETTLE_MS = 500;
 
 export interface Input {
@@ -24,12 +24,12 @@ export interface Input {
   readonly offset: number;
   /** The metadata to commit with `offset`, which a later task needs to resume there. */
   readonly metadata: string;
-  /** The next event. `skipped`: there was other work, so ask again. */
+  /** Returns the next event without consuming it. `skipped` means that it read only non-events: call it again. */
   peek(): Event | 'skipped' | undefined;
   /** Consumes the event that `peek` has just returned. */
   take(event: Event): void;
   /** Whether an event older than `timestamp` may still be on its way. Asked while `peek` has no event. */
   mayBring(timestamp: number): boolean;
-  /** Emits the input's watermark. All events before `untilMs` are done; `next` is given if it is from this input. */
+  /** Emits this input's watermark, once all events before `untilMs` are processed. `next` is its upcoming event. */
   advanceTime(untilMs: number, next?: Event): void;
 }

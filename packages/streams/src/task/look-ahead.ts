@@ -1,9 +1,10 @@
 /**
- * The next records of an input partition. In a backlog the wall clock cannot tell that a timestamp was ahead when it was
- * written, but the records that follow it can.
+ * Reads a few records ahead in a partition, to detect timestamps that are too high. In a backlog,
+ * all timestamps are in the past, so only the records that follow can reveal an outlier.
  *
- * Two records in the wrong order leave open which one is wrong. Time takes the safe side, and follows the lower one. The
- * order among inputs goes by the majority, so that one delayed record does not displace those before it.
+ * If two records are out of order, either may be wrong. Event time follows the lower one, so that
+ * no window closes early. For merging with other inputs, the majority of the next records decides,
+ * so that one delayed record does not make those before it outliers.
  */
 import { NO_TIME } from '../operators/operator.ts';
 
@@ -11,7 +12,7 @@ import { NO_TIME } from '../operators/operator.ts';
 export const AHEAD_RUN_MAX = 16;
 /** How many records are read ahead: the longest tolerated run of outliers, and enough records to outnumber it. */
 export const LOOK_AHEAD: number = 2 * AHEAD_RUN_MAX + 1;
-/** A time jump counts as far if it exceeds this plus FAR_FACTOR times the span of the records after it. */
+/** A timestamp is far ahead if it leads the next records by this much, plus FAR_FACTOR times the time they span. */
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
 
@@ -81,9 +82,10 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
       } else if (lower === 0) run++;
       else hasReturned ||= FAR_FACTOR * (timeMs - firstMs) < firstMs - lastLowerMs;
     }
-    // The partition's end or the next run may prevent a majority. Then the jump's size decides.
+    // Too few lower timestamps may follow to outnumber the high ones, so a very large jump counts
+    // too.
     const isFar = firstMs - lastLowerMs > FAR_MS + FAR_FACTOR * (lastLowerMs - startMs);
-    // A single low timestamp is itself the outlier if the partition then continues near the first.
+    // If time returns to the high value after a single low timestamp, the low one is the outlier.
     return lower > run || (isFar && lower > (hasReturned ? 1 : 0));
   }
 }

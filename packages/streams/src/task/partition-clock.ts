@@ -1,10 +1,11 @@
 /**
- * The time of one input partition: its highest credible timestamp. Under the lenient rule, it never passes the wall clock. The
- * plain rule believes every timestamp that is not far in the future, so that a skew between clocks changes no result.
+ * The event time of one input partition: its highest timestamp, ignoring outliers. With `lateness:
+ * 'lenient'`, it never passes the wall clock. With `'plain'`, every timestamp counts unless it is
+ * far in the future, so that clock skew changes no result.
  *
- * A partition's delay is how far its time was behind the wall clock at its last record. When it is quiet, its time is the wall
- * clock less the least delay among the partitions that it is combined with. So it runs at the speed of the wall clock from
- * where the records have left it, whether these are live or years old.
+ * A partition's delay is how far its event time was behind the wall clock at its last record. An
+ * idle partition's time is the wall clock minus the least delay of the partitions that feed the
+ * same steps. So it keeps advancing in real time, whether the records are live or years old.
  */
 import { NO_TIME } from '../operators/operator.ts';
 import type { Settings } from '../options.ts';
@@ -37,9 +38,9 @@ export class PartitionClock {
   lastReadMs: number;
   /** The last credible timestamp that was read. */
   #lastMs: number;
-  /** The time by which the last record was merged with other inputs. */
+  /** The timestamp used to order this partition's last record among those of the task's other inputs. */
   orderMs: number;
-  /** The highest timestamp held back only because of disorder within the grace. It counts at the partition's end. */
+  /** The highest timestamp not yet applied because slightly older records followed it. `reachEnd` applies it. */
   highestMs: number;
   /** How many records in a row were ahead of the wall clock. */
   #run: number;
@@ -57,7 +58,8 @@ export class PartitionClock {
       run = 0,
     }: Stored = parseMetadata(metadata);
     this.#isPlain = lateness === 'plain';
-    // The lenient rule may have stored a time below timestamps that it had read.
+    // A previous run with `lateness: 'lenient'` may have committed a time below its highest
+    // timestamp.
     this.timeMs = this.#isPlain ? Math.max(time, order, highest) : time;
     this.delayMs = delay ?? Infinity;
     this.lastReadMs = lastRead;
@@ -80,7 +82,7 @@ export class PartitionClock {
     } satisfies Stored);
   }
 
-  /** Advances the time for the next record. Until `read`, repeating the call is harmless, even after a restart. */
+  /** Advances event time for the next record's timestamp. It is idempotent until `read` consumes that record. */
   see(timestamp: number, wallMs: number): void {
     if (timestamp > wallMs + this.#jumpMaxMs) return;
     if (this.#isPlain) return this.raise(timestamp);
@@ -94,7 +96,7 @@ export class PartitionClock {
         : agreedMs;
   }
 
-  /** Moves time to a timestamp that needs no further confirmation. */
+  /** Advances event time to `timeMs`, without checking whether that is an outlier. */
   raise(timeMs: number): void {
     this.timeMs = Math.max(this.timeMs, timeMs);
   }

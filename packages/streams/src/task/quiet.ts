@@ -9,14 +9,14 @@ export interface CommittedMetadata {
   readonly metadata?: string | undefined;
 }
 
-/** The inputs that some timer waits for, and that have read no record after `sinceMs`. */
+/** Returns the input partitions that feed a window or timer, and have had no record since `sinceMs`. */
 export const quietInputs = (plan: Plan, tasks: readonly Task[], sinceMs: number): TopicInput[] =>
   tasks
     .flatMap(({ inputs }) => inputs)
     .filter((input) => input instanceof TopicInput)
     .filter(({ source, clock }) => plan.timePeers.has(source.topic) && clock.lastReadMs <= sinceMs);
 
-/** The least lag of event time behind the wall clock, among the partitions that a topic is combined with. */
+/** The least lag of event time behind the wall clock, among the partitions that feed the same windows or timers. */
 export const peersDelayMs = (
   plan: Plan,
   topic: string,

@@ -5,8 +5,9 @@
  *   event           writer,watermark,timestamp - watermark,partition time - watermark,=value
  *   announcement    writer,watermark,1 if the writer has read all its inputs and else the time that they have reached or 0,
  *
- * A zero before the writer is a flag, which versions without the merge read past. In an event, it says that the timestamp is
- * ahead. In an announcement, it says that the writer's version has the merge.
+ * A leading zero before `writer` is a flag that older releases ignore. In an event, it marks the
+ * timestamp as too high (an outlier). In an announcement, it says that the writing task runs a
+ * release that can merge events by time.
  */
 import { NO_TIME } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
@@ -24,7 +25,7 @@ export interface Announcement {
   readonly kind: 'announcement';
   readonly writer: number;
   readonly watermarkMs: number;
-  /** The event time that the writer's inputs have reached, or Infinity if it has caught up. */
+  /** The event time up to which the upstream task has read its inputs, or Infinity if it has read them all. */
   readonly reachedMs: number;
   readonly isLegacy: boolean;
 }

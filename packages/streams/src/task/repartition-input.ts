@@ -18,13 +18,13 @@ import { WriterQueues } from './writer-queues.ts';
 import type { Queued, Writer } from './writer-queues.ts';
 
 const RENEWALS_PER_LEASE = 3;
-/** After this many records without an event to take, the task may end its turn. */
+/** `peek` returns after reading this many records without finding an event, so that other tasks can run. */
 const READS_MAX = 256;
 
 export class RepartitionInput implements Input {
   readonly source: RecordSource;
   readonly isTable: boolean;
-  /** Whether the topic's writers depend on this stage, which therefore must not wait for them. */
+  /** Whether this task's own output flows back into the topic, so that waiting for upstream tasks would deadlock. */
   readonly isLoop: boolean;
   orderMs: number = NO_TIME;
   isAhead = false;
@@ -115,14 +115,14 @@ export class RepartitionInput implements Input {
     this.#node.emitWatermark(this.#timeMs);
   }
 
-  /** Whether to merge events by time. While an older release could get this partition next, they go by offset. */
+  /** Whether to process events in time order. With an older release or too many upstream tasks, offsets decide. */
   #isMerged(): boolean {
     const { writers } = this.#queues;
     for (const writer of writers) if (this.#isStillLegacy(writer)) return false;
     return writers.length <= MERGED_WRITERS_MAX;
   }
 
-  /** Whether a writer runs a release that cannot merge by time. It gets one lease to announce an upgrade. */
+  /** Whether an upstream task runs an older release. After a start, it has `#leaseMs` to report an upgrade. */
   #isStillLegacy(writer: Writer): boolean {
     if (!writer.isLegacy || !this.#planned.has(writer)) return false;
     return writer.heardMs > -Infinity || this.#node.task.wallMs - this.#startedMs > this.#leaseMs;
@@ -132,7 +132,7 @@ export class RepartitionInput implements Input {
     if (this.isLoop) return false;
     const isCurrent =
       this.#node.task.wallMs - writer.heardMs <= this.#leaseMs || this.#isStillLegacy(writer);
-    // Do not wait for a writer that only an earlier topology had, because it will never announce.
+    // Wait for a silent upstream task only if it still exists in the current topology.
     return isCurrent ? !writer.isCaughtUp : this.#planned.has(writer);
   }
 
@@ -151,7 +151,7 @@ export class RepartitionInput implements Input {
     return oldest;
   }
 
-  /** Whether a writer whose queue is empty may have an event that comes before this one. */
+  /** Whether an upstream task with no queued events may still deliver one that must be processed before this one. */
   #mayPrecede(writer: Writer, { orderMs, offset }: Queued, isMerged: boolean): boolean {
     const position = this.#queues.positionOf(writer);
     if (!isMerged || boundOf(writer) === orderMs) return position < offset;

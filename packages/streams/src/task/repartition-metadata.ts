@@ -7,9 +7,9 @@ import { Writer } from './writer-queues.ts';
 interface Stored {
   readonly time?: number;
   /**
-   * How far each writer's watermark is ahead of `time`. If events beyond the offset were processed,
-   * this is null and `lead` has the list. Older releases, which do not merge by time, would process
-   * those events again; the null makes them fail instead.
+   * Each upstream task's watermark, minus `time`. If events beyond the committed offset were
+   * already processed, the list is in `lead` and this is null. The null makes older releases fail,
+   * which would otherwise process those events twice.
    */
   readonly ahead?: readonly number[] | null;
   readonly lead?: readonly number[];
@@ -20,7 +20,7 @@ interface Stored {
   readonly legacy?: string;
 }
 
-/** The default of `offset.metadata.max.bytes`, less room for the list of stores. Beyond it, the writers' watermarks are learned again from their next records. */
+/** Fits the default `offset.metadata.max.bytes`, with room for store names. Longer metadata omits the watermarks. */
 const METADATA_LENGTH_MAX = 3_072;
 /** The most writers that are merged by time, so that the list `taken` always fits into an offset's metadata. */
 export const MERGED_WRITERS_MAX = 256;

@@ -23,7 +23,6 @@ export class StepNode implements OperatorContext {
   readonly task: TaskState;
   readonly isInterleaved: boolean;
   watermarkMs: number = NO_TIME;
-  /** Whether the step's timers are being read from the local store. */
   isLoading = false;
   readonly #state:
     | { readonly store: Store; readonly timers: Timers; readonly closedWindows: Timers }
@@ -128,7 +127,7 @@ export class StepNode implements OperatorContext {
     return false;
   }
 
-  /** Checks a key's property order. The first object key is also compared with a stored one, from another run. */
+  /** Warns if JSON keys have the same properties in different orders. One key from the store is checked too. */
   #checkKey(key: string): void {
     const { settings } = this.task;
     checkKeyOrder(settings, key);
@@ -176,7 +175,7 @@ export class StepNode implements OperatorContext {
     else this.task.failed(this.#name, event, error);
   }
 
-  /** Fires the timers that are due, as far as the task has room, and then passes the watermark on. */
+  /** Fires the due timers until the task's buffer is full. Once all have fired, emits the watermark downstream. */
   catchUp(): void {
     const { onWatermark, graceMs = 0, retentionMs } = this.#hooks;
     const dueMs = this.watermarkMs - graceMs;

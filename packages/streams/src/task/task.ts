@@ -44,7 +44,7 @@ export interface Checkpoint {
 
 export class Task {
   readonly state: TaskState;
-  /** The task's inputs. Tables come first, so that they win when timestamps are equal. */
+  /** The task's inputs. Tables come first, so that their updates are processed before events with the same time. */
   readonly inputs: Input[] = [];
   readonly #plan: Plan;
   readonly #nodes = new Map<Step, StepNode>();
@@ -200,7 +200,7 @@ export class Task {
     return true;
   }
 
-  /** Advances the time as far as all inputs have come, when there is no event to process. */
+  /** Advances event time to that of the slowest input. It is called when there is no event to process. */
   #wait(): false {
     this.#advanceTime(Math.min(...this.inputs.map(({ reachedMs }) => reachedMs)));
     return false;

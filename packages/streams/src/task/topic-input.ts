@@ -17,7 +17,7 @@ import { AHEAD_RUN_MAX, LOOK_AHEAD, LookAhead } from './look-ahead.ts';
 import { PartitionClock } from './partition-clock.ts';
 import type { StepNode } from './step-node.ts';
 
-/** The partition's end, confirmed by its leader. It is idle if no record up to there was read after `sinceMs`. */
+/** A report that a partition ends at `endOffset`. It is idle if its last record was read before `sinceMs`. */
 export interface Quiet {
   readonly endOffset: number;
   readonly sinceMs: number;
@@ -34,9 +34,9 @@ interface Entry {
   readonly failure: RelevoError | undefined;
 }
 
-/** A timestamp this far behind the longest grace is an outlier, and is ignored when judging earlier records. */
+/** The search for too high timestamps ignores records that trail event time by the longest grace plus this. */
 const STALE_MS = 60_000;
-/** Replaces STALE_MS until the partition has a time, and counts from the median. It catches seconds given as ms. */
+/** Before a partition has an event time, timestamps this far below the median are outliers (seconds given as ms). */
 const STALE_AT_START_MS = 365 * 86_400_000;
 
 export class TopicInput implements Input {
@@ -57,7 +57,7 @@ export class TopicInput implements Input {
   /** The shortest and the longest non-zero grace period among the steps that this input feeds. */
   readonly #graceMinMs: number;
   readonly #graceMaxMs: number;
-  /** The next event's timestamp, lowered to what the records after it confirm. */
+  /** The next event's timestamp, or a lower one if the records right after it are older. */
   #credibleMs = NO_TIME;
   #waitsForSchema = false;
 
@@ -154,7 +154,7 @@ export class TopicInput implements Input {
     });
   }
 
-  /** Fills the look-ahead queue. Returns false if records needed to judge the first one are not available yet. */
+  /** Fills the look-ahead queue. Returns false if it must wait for more records to be fetched or decoded. */
   #readAhead(): boolean {
     const { source } = this;
     while (this.#entries.size < this.#entriesMax) {
@@ -187,13 +187,18 @@ export class TopicInput implements Input {
         ((timestamp > wallMs && this.#credibleMs <= wallMs) ||
           entries.beginsRun(previousMs, floorMs));
     }
-    // A record with too high a timestamp was written between its neighbours. A table row takes the
-    // earliest such time and an event the latest, so that a join finds the row.
+    // If a timestamp is too high, the true time lies between those of the neighbouring records.
+    // Order a table update by the earlier one and a stream event by the later, so that a join finds
+    // the row.
     if (this.isTable && (this.isAhead || timestamp > wallMs)) this.orderMs = previousMs;
     else this.orderMs = Math.min(wallMs, this.isAhead ? this.#credibleMs : timestamp);
   }
 
-  /** Whether to wait briefly after an old record that makes time jump, as its producer may be in mid-replay. */
+  /**
+   * Whether to wait briefly for more records, because this one jumps ahead while its timestamp is
+   * still in the past. A producer may be replaying old data, and only its next records can show
+   * whether this is an outlier.
+   */
   #isUnsettled({ readMs }: Entry): boolean {
     const { host, wallMs } = this.#node.task;
     if (this.#entries.size > AHEAD_RUN_MAX || this.#entriesMax === 1 || !host.isRealTime)

@@ -31,19 +31,19 @@ export class Writer {
   isPaused = false;
   /** The offset after this writer's last processed event. */
   taken = 0;
-  /** The writer's watermark. It and the next three fields are as of the last message read from the writer. */
+  /** The upstream task's watermark. This and the next three fields come from its last record that was read. */
   watermarkMs: number;
   reachedMs: number = NO_TIME;
   isCaughtUp = false;
   isLegacy = false;
-  /** The wall-clock time of reading the writer's last announcement, if that was written after this task began. */
+  /** When we last read a progress record from this upstream task. Records from before our start do not count. */
   heardMs: number = -Infinity;
 
   constructor(watermarkMs: number) {
     this.watermarkMs = watermarkMs;
   }
 
-  /** The writer's watermark before the events that are still queued. */
+  /** The upstream task's watermark as of its first unprocessed event, or its latest one if none is queued. */
   get timeMs(): number {
     const first = this.queue.peek();
     return first === undefined ? this.watermarkMs : (first.message?.watermarkMs ?? NO_TIME);
@@ -55,13 +55,13 @@ const OVERHEAD_BYTES = 200;
 
 export class WriterQueues {
   readonly writers: Writer[];
-  /** The end of the partition, if it was reached and nothing beyond it has been read; else -1. */
+  /** The partition's end offset when reading last reached it, or -1 if a newer record has been read since. */
   endOffset = -1;
   readonly #source: RecordSource;
   readonly #task: TaskState;
   #endAtStart: number | undefined;
   #bytes = 0;
-  /** The writer for which the last seek was made. */
+  /** The upstream task whose records the last seek was meant to read. */
   #sought: Writer | undefined;
 
   constructor(source: RecordSource, task: TaskState, writers: Writer[]) {
@@ -70,7 +70,7 @@ export class WriterQueues {
     this.writers = writers;
   }
 
-  /** All events below this offset have been taken. */
+  /** The offset that is safe to commit: all events below it have been processed. */
   get offset(): number {
     return this.writers.reduce(
       (least, writer) => Math.min(least, writer.queue.peek()?.offset ?? this.positionOf(writer)),
@@ -90,14 +90,15 @@ export class WriterQueues {
     this.#bytes -= first.bytes;
   }
 
-  /** Reads one record or seeks, towards the writer's next message. Returns false if it must wait for a fetch. */
+  /** Reads one record, or seeks, to get to this upstream task's next record. Returns false if a fetch is needed. */
   readFor(writer: Writer): boolean {
     const source = this.#source;
     const record = source.peek();
     const { position = 0 } = source;
     if (this.#endAtStart === undefined && source.lag !== undefined)
       this.#endAtStart = position + source.lag;
-    // A seek drops the fetched records, so first use them for the writer of the previous seek.
+    // A seek discards the fetched records, so put it off while the last seek's records are still
+    // useful.
     const isUseful = record !== undefined && this.#sought?.isPaused === false;
     if ((writer.isPaused || writer.from > position) && !isUseful) this.#seek(writer);
     else if (record !== undefined) {
@@ -122,7 +123,7 @@ export class WriterQueues {
     if (offset >= this.endOffset) this.endOffset = -1;
     const text = record.value?.toString() ?? '';
     const message = decodeMessage(text);
-    // A record from another producer goes into writer 0's queue, so that it fails exactly once.
+    // A record in an unknown format goes into the first queue, so that `onError` sees it only once.
     const writer = this.#writer(message?.writer ?? 0);
     if (writer.isPaused || offset < writer.from) return;
     if (message?.kind === 'announcement') this.#hear(writer, message, offset);
@@ -153,7 +154,8 @@ export class WriterQueues {
     }
     let orderMs = NO_TIME;
     if (message !== undefined) {
-      // The record's timestamp is the writer's wall clock, and the event cannot be later than that.
+      // Cap the event's time at the time it was written or, for an outlier, at its input's event
+      // time.
       const limitMs = message.isAhead ? message.partitionTimeMs : record.timestamp;
       orderMs = Math.max(message.watermarkMs, Math.min(message.timestamp, limitMs));
       writer.watermarkMs = Math.max(writer.watermarkMs, message.watermarkMs);

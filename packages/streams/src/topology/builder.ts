@@ -1,4 +1,4 @@
-/** Implements the chains of `api.ts`: checks the arguments, and adds steps. The types of keys and values end here. */
+/** Implements the fluent API of `api.ts`: validates arguments, and adds untyped steps to the graph. */
 import type { Topic } from '@relevo/client';
 import {
   checkFunction,

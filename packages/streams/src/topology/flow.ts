@@ -6,7 +6,7 @@ import type { Graph, InputTopic, Step } from './graph.ts';
 export class Flow {
   readonly graph: Graph;
   readonly step: Step;
-  /** The input topics whose producers have chosen the partitions. Undefined: the keys have changed since. */
+  /** The input topics whose partitioning these events still have. Undefined if a step has changed their keys. */
   readonly #placedBy: readonly InputTopic[] | undefined;
 
   constructor(graph: Graph, step: Step, placedBy: readonly InputTopic[] | undefined) {
@@ -33,7 +33,6 @@ export class Flow {
     );
   }
 
-  /** Adds a step with two inputs. */
   meet(other: Flow, label: string, create: CreateOperator, more: Partial<Step> = {}): Flow {
     const placedBy = this.#placedBy && other.#placedBy && [...this.#placedBy, ...other.#placedBy];
     return new Flow(
@@ -43,7 +42,7 @@ export class Flow {
     );
   }
 
-  /** The same events, each in the partition of its key. `name`: of the repartition topic, if one is needed. */
+  /** Ensures that events are partitioned by key. If keys have changed, it adds a repartition topic called `name`. */
   byKey(name: string, needsValues = true): Flow {
     if (this.#placedBy === undefined) return this.repartitioned(name, needsValues);
     for (const source of this.#placedBy) source.isKeyed = true;

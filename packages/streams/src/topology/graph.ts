@@ -12,7 +12,7 @@ import type { Settings } from '../options.ts';
 import type { GlobalSource } from '../state/global-store.ts';
 
 export interface Step {
-  /** The step's kind. With a store, it is in the stored topology, and must change if the entries' meaning does. */
+  /** The step's kind, such as `tumbling 1m`. Deployments compare it, so it must change if the store's format does. */
   readonly label: string;
   readonly create: CreateOperator;
   /** The steps whose events and watermarks this step receives. */
@@ -99,7 +99,6 @@ export class Graph {
     return `${this.settings.id}.${name}.${kind}`;
   }
 
-  /** Validates the name of a new store, and returns it. */
   newName(name: string): string {
     if (typeof name !== 'string' || !/^[\w.-]{1,120}$/.test(name))
       throw invalid('the name of a step', 'up to 120 letters, digits and . _ -', name);

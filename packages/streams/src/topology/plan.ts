@@ -26,7 +26,6 @@ type PartitionsOf = (topic: string) => number | undefined;
 export class Plan {
   readonly graph: Graph;
   readonly stages: Stage[] = [];
-  /** All topics that the application writes. */
   readonly topics: Map<string, PlannedTopic> = new Map();
   /** For each topic that feeds a window or timer, all input topics that feed the same steps. */
   readonly timePeers: Map<string, ReadonlySet<string>> = new Map();
@@ -81,7 +80,7 @@ export class Plan {
     return false;
   }
 
-  /** Whether events could overtake those in an asynchronous step of this stage, before a step that depends on their order. */
+  /** Whether a branch with an async step merges with another before a stateful step, which could reorder events. */
   mayOvertake(stage: Stage): boolean {
     return this.graph.steps
       .filter(
@@ -124,7 +123,8 @@ export class Plan {
     const known: PartitionsOf = (topic) =>
       partitionsOf(topic) ?? this.topics.get(topic)?.partitions;
     const inputs = inputTopicsOf(steps);
-    // The stage that writes the first repartition topic came earlier, and has proposed its own count.
+    // Without input topics, use the partition count of a changelog or of the first repartition
+    // topic.
     const partitions =
       inputs.length > 0
         ? commonCount(inputs, known)

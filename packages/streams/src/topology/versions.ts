@@ -7,7 +7,6 @@ import type { StoredStep, StoredTopology, TopologyVersion } from '@relevo/domain
 
 const VERSIONS_MAX = 20;
 
-/** Returns the version if the application has had it before. */
 export function knownVersion(
   stored: StoredTopology,
   next: StoredTopology,
@@ -16,7 +15,6 @@ export function knownVersion(
   return versionsOf(stored).find((version) => version.hash === hash);
 }
 
-/** Returns what to store when `next` replaces `stored`. */
 export function successor(stored: StoredTopology, next: StoredTopology): StoredTopology {
   const versions = versionsOf(stored);
   const version = knownVersion(stored, next) ?? {
@@ -37,7 +35,7 @@ export function successor(stored: StoredTopology, next: StoredTopology): StoredT
   };
 }
 
-/** The repartition topics that only `stored` reads, and whose events are on their way to a store or output of `next`. */
+/** Lists the repartition topics that `next` no longer reads, although it keeps a store or output that they feed. */
 export function abandonedTopics(stored: StoredTopology, next: StoredTopology): string[] {
   const has = (field: 'reads' | 'writes' | 'store', name: string | undefined): boolean =>
     name !== undefined && next.steps.some((step) => step[field] === name);
@@ -71,7 +69,7 @@ function hashOf({ steps, stores }: StoredTopology): string {
     .slice(0, 12);
 }
 
-/** Says which topics meet in a step, and where their events go. */
+/** Describes each step as `TOPIC,TOPIC>TARGET`: the topics that feed it, and its store or output topic. */
 function dataFlows(steps: readonly StoredStep[]): string[] {
   const topics: string[][] = [];
   return steps.flatMap(({ inputs, reads, writes, store }) => {

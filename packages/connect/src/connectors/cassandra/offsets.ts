@@ -12,7 +12,7 @@ import type { PartitionOffsets } from '../../table-sink.ts';
 export const OFFSETS = 'relevo_offsets';
 export const OFFSETS_COLUMNS =
   '(pipeline text, topic_id text, part int, next_offset bigint, clock bigint, PRIMARY KEY (pipeline, topic_id, part))';
-/** A truncation's timestamp lies this far ahead, because other partitions keep reserving timestamps meanwhile. */
+/** A truncation is timestamped this far in the future, to also cover what other partitions write meanwhile. */
 const REWIND_MARGIN_US = 1_000_000;
 
 export interface StoredOffset {
@@ -22,8 +22,10 @@ export interface StoredOffset {
   moveTo(offset: number): Promise<void>;
   readAll(): Promise<PartitionOffsets>;
   /**
-   * Moves the other partitions back, and returns a timestamp between all earlier writes and all later ones. Returns undefined
-   * while a partition has not reached its offset: it may be writing a key that a scan of the table would miss.
+   * For a truncation: resets the other partitions' stored offsets to `offsets`, and returns a write
+   * timestamp between all earlier writes and all later ones. Returns undefined while a partition is
+   * still before its offset, because the scan that deletes the rows could miss one that it is
+   * writing.
    */
   rewindOthers(offsets: PartitionOffsets): Promise<number | undefined>;
 }
@@ -63,7 +65,7 @@ export async function openOffset(
     async reserve(count) {
       const after = (): number => Math.max(clock, Date.now() * 1000) + count;
       if (!(await trySet(offset, after()))) {
-        // A truncation raises the clock also of a partition whose offset it leaves as it is.
+        // A truncation in another partition may have raised our stored clock. Reload and retry.
         clock = (await read('clock')).get(from.partition) ?? clock;
         await set(offset, after());
       }
@@ -92,7 +94,7 @@ export async function openOffset(
   };
 }
 
-/** Deletes a pipeline's offsets with IF EXISTS, because a plain DELETE takes its timestamp from our clock. */
+/** Deletes a pipeline's offsets. IF EXISTS makes the server pick the timestamp, as our clock may be behind. */
 export async function deleteOffsets(
   client: Client,
   table: string,

@@ -93,7 +93,8 @@ export class Table {
   async check(): Promise<string[]> {
     await this.#refresh();
     const { partitionKeys, clusteringKeys } = await this.#schema();
-    // Probes write nothing: Cassandra checks rights, then sees a keyless row or an existing table.
+    // Test permissions with statements that cannot write, such as an insert without a key.
+    // Cassandra checks permissions first, so an "invalid" error means that we have them.
     const probe = (cql: string, ...values: unknown[]): Promise<unknown> =>
       this.#client.execute(cql, values).catch((error: unknown) => {
         if (codeOf(error) !== ERROR.invalid || LASTING_GUARDRAIL.test(messageOf(error)))
@@ -158,7 +159,7 @@ export class Table {
     return `CREATE TABLE IF NOT EXISTS ${this.#offsets} ${OFFSETS_COLUMNS}`;
   }
 
-  /** Deletes all rows as of `timestamp`. A frozen worker's TRUNCATE, which has none, would remove newer rows too. */
+  /** Deletes all rows written up to `timestamp`. A TRUNCATE from a stalled worker would delete newer rows too. */
   async #deleteAll(timestamp: number, signal: AbortSignal): Promise<void> {
     const names = (await this.#schema()).partitionKeys.map(({ name }) => quoted(name));
     const select = `SELECT DISTINCT ${names.map((name, at) => `toJson(${name}) AS k${at}`).join()} FROM ${this.#name}`;

@@ -8,7 +8,7 @@ export class Candidates {
   readonly #opened = new Map<string, Content | undefined>();
   readonly #used = new Set<string>();
 
-  /** Opens a file, and rejects if it is gone. `onError` is called once for each unreadable version of it. */
+  /** Opens a file through the cache. Rejects if it is gone. Other errors go to `onError`, and give undefined. */
   async open(file: Listed, onError: (error: Error) => void): Promise<Content | undefined> {
     const key = keyOf(file);
     this.#used.add(key);

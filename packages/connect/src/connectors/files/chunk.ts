@@ -22,7 +22,6 @@ export class Chunk {
     this.#decoder = encoding === 'utf-8' ? undefined : new TextDecoder(encoding);
   }
 
-  /** Returns the raw bytes of a range of code units. */
   bytes(from: number, to: number): Uint8Array {
     const { buffer, byteOffset } = this.#bytes;
     return new Uint8Array(buffer, byteOffset + from * this.unitBytes, (to - from) * this.unitBytes);

@@ -103,7 +103,8 @@ export class Content {
   /** Counts the zeros at the file's start. After a truncation, a writer without O_APPEND leaves such a hole. */
   async leadingZeros({ size, allocatedBytes }: FileState): Promise<number> {
     if (!isZero(await this.read(0, 1))) return 0;
-    // The allocated blocks bound the size of the data, unless the file system compresses them.
+    // A hole takes no disk space, so the allocated size tells roughly how much data follows it. On
+    // a compressing file system that is too little, so keep doubling it.
     let dataBytes = isZero(await this.read(0, BLOCK_BYTES)) ? allocatedBytes + BLOCK_BYTES : size;
     while (dataBytes < size && !isZero(await this.read(size - dataBytes, BLOCK_BYTES)))
       dataBytes *= 2;

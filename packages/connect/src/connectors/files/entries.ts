@@ -18,7 +18,7 @@ export interface ParserState {
   headerError?: string | undefined;
 }
 
-/** What counts as complete at the chunk's end: nothing, an entry of whole lines, or even an unterminated line. */
+/** What to emit at the end of a chunk although it may continue: nothing, whole lines, or also a partial line. */
 export type Flush = 'nothing' | 'entry' | 'line';
 
 export class Entries {
@@ -37,7 +37,7 @@ export class Entries {
   readonly #flush: Flush;
   #objectOf: ReturnType<typeof objectWriter> | undefined;
 
-  /** Parses the chunk and updates `state`. The first `sent` code units are a line already sent as complete. */
+  /** Parses the chunk and updates `state`. Parsing starts at the index `sent`; the text before it was emitted. */
   constructor(
     chunk: Chunk,
     state: ParserState,
@@ -138,7 +138,7 @@ export class Entries {
     } = readRow(this.#chunk, this.at, delimiter, state.isSpaced);
     const columns = this.#settings.columns ?? state.columns;
     if (end === units.length && this.#flush !== 'line') return;
-    // A header gives no record, so it loses nothing by waiting for its end.
+    // Always wait for the CSV header's newline. The header is not a record, so that delays nothing.
     this.isAtHeader = end === units.length && columns === undefined && error === undefined;
     if (this.isAtHeader) return;
     // Excel names the delimiter in a first line such as `sep=;`.

@@ -35,9 +35,8 @@ const SCANS_MAX = 100;
 
 interface Listing {
   readonly matches: readonly Listed[];
-  /** The rotated files of known logs, and all files in the folders of those that have left the globs. */
+  /** Possible rotated files: those named like a known log, and all in a folder from which a known file vanished. */
   readonly neighbours: readonly Listed[];
-  /** The errors of the listing, by the path of the file or folder. */
   readonly errors: ReadonlyMap<string, Error>;
 }
 
@@ -65,7 +64,6 @@ export class FileSet {
     return [...this.#known.tails.values()].some((tail) => tail.needsListing);
   }
 
-  /** Opens new files, and forgets those that are gone. */
   async scan(): Promise<void> {
     for (let scans = 1; scans <= SCANS_MAX; scans++) {
       try {
@@ -207,7 +205,11 @@ export class FileSet {
     }
   }
 
-  /** Moves positions to copies and archives, and opens missed files. Adds the files that must not be read to `copies`. */
+  /**
+   * Handles a log's rotation: continues reading in the copy or gzip archive of a known file, and
+   * opens rotated files that no scan has seen. Adds the ids of duplicates, which must not be read,
+   * to `copies`.
+   */
   async #rotate(log: Log, copies: Set<string>): Promise<void> {
     const { logger } = this.#context;
     const open = (file: Listed): Promise<Content | undefined> =>
@@ -253,7 +255,7 @@ export class FileSet {
     }
   }
 
-  /** Opens the archives of files that were compressed before a scan saw them, in logs that name each file anew. */
+  /** For logs with dated or numbered names: opens the files that were created and gzipped between two scans. */
   async #openStrays(archives: readonly Listed[]): Promise<void> {
     if (archives.length === 0) return;
     const { paths, exclude } = this.#settings;
@@ -269,7 +271,7 @@ export class FileSet {
     );
     if (missed.length === 0) return;
     const globs = { ...this.#settings, paths: paths.map((path) => `${path}.gz`), exclude: [] };
-    // The scan has reported the folders that cannot be listed.
+    // Ignore listing errors here, because the main scan has already logged them.
     const matches = await listMatches(globs, this.#context.directory, () => undefined);
     for (const file of missed) {
       const path = beforeCompression(matches.find(({ id }) => id === file.id)?.path ?? '');
@@ -297,14 +299,15 @@ export class FileSet {
       paths.has(beforeRotation(path)) ? beforeRotation(path) : path;
     // Rotated files sort before the current file, even if they were modified later.
     const rank = (file: Listed): number => Number(nameOf(file) === file.path);
-    // A new log has no entry here: the next listing shows which rotated files it has.
+    // The latest known modification time of each log whose rotated files have been listed.
     const latest = new Map<string, number>();
     for (const each of this.#known.positions())
       if (each.knownUntilMs !== undefined)
         latest.set(each.path, Math.max(latestMs(each), latest.get(each.path) ?? 0));
     const unknown = matches.filter(({ id }) => !this.#known.tails.has(id));
     for (const file of unknown.sort((a, b) => rank(a) - rank(b) || oldestFirst(a, b))) {
-      // Skip an empty rotated file, or it would separate a later copy from its continuation.
+      // Skip an empty rotated file. It could sort between a copytruncate copy and the live file,
+      // which must be adjacent so that a line split across them is joined.
       if (this.#known.tails.has(file.id) || (file.size === 0 && rank(file) === 0)) continue;
       try {
         if (COMPRESSED.test(file.path)) throw new Error('it is compressed');

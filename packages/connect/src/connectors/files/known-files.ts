@@ -50,7 +50,7 @@ export class KnownFiles {
     ];
   }
 
-  /** The known files of each log, and what has become of them. */
+  /** Groups the known files by the path of their log, each with a status such as `renamed` or `deleted`. */
   async members(
     listed: ReadonlyMap<string, Listed>,
     unreadable: readonly string[],

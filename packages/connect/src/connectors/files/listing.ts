@@ -65,7 +65,10 @@ const reporting =
     if (error.code !== 'ENOENT' && error.code !== 'ENOTDIR') onError(resolve(path), error);
   };
 
-/** Reports the errors that `glob` swallows. A broken link poses as a folder, to be reported if it could match. */
+/**
+ * A file system for `glob` that passes errors to `onError`, because `glob` ignores them. It
+ * presents a broken link as a folder, so that `glob` tries to list it and the error is reported.
+ */
 const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
   ({
     readdir: callbackify(
@@ -77,7 +80,7 @@ const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
   }) as unknown as FileSystemAdapter;
 
 async function described(paths: readonly string[], onError: OnError): Promise<Listed[]> {
-  // Where Node.js cannot get birth times, it returns the ctime. The root folder reveals that.
+  // Without birth times, Node.js reports the ctime instead. Comparing both for "/" detects that.
   const root = await stat('/');
   const files: Listed[] = [];
   for (const path of [...new Set(paths)].sort()) {

@@ -28,7 +28,7 @@ export function sortIntoLogs(
     if (isBeingPacked && (origin === undefined || !GZIP.test(file.path))) continue;
     const log = logs.get(origin?.path ?? '') ?? '';
     const earlier = rotated.get(log) ?? [];
-    // After app.log.gz or app.log.1, a file like app2.log is a log of its own.
+    // If app.log rotates to app.log.1 or app.log.gz, treat app2.log as a separate log.
     if (
       origin &&
       (origin.form !== 'numbered' || earlier.every(({ form }) => form === 'numbered'))

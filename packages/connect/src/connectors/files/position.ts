@@ -17,7 +17,7 @@ export interface Position {
   readonly size?: number;
   /** The `FileState.version` at which the file is known to match the cursor's checksum. */
   readonly version?: string | undefined;
-  /** Rotated files up to this time were read before this one, or are older than the pipeline. */
+  /** Rotated files modified up to this time are skipped: they were already read, or predate the pipeline. */
   readonly knownUntilMs?: number | undefined;
   /** Whether the file is a copy made by copytruncate. Its last line and its header carry over to the next file. */
   readonly isCopy?: boolean;
@@ -26,13 +26,13 @@ export interface Position {
   readonly cursor?: Cursor | undefined;
 }
 
-/** A read offset with the parser's state. At offset 0, the state is that of the content before a truncation. */
+/** A byte offset in a file, with the parser's state there. A truncation resets the offset, but keeps the state. */
 export interface Cursor extends Readonly<ParserState>, Mark {
   readonly encoding: string;
   readonly checksum?: Checksum | undefined;
-  /** The start of an entry, which is parsed with the bytes at `offset`. With `cut`, it was sent already. */
+  /** The first bytes of an unfinished record that continues at `offset`. If `cut` is set, they were emitted. */
   readonly carried?: { readonly base64: string; readonly before: number } | undefined;
-  /** If set, the file continues its content from before the truncation only if it starts with a hole of zeros. */
+  /** If set, the parser's state survives the truncation only if the file now starts with zero bytes (a hole). */
   readonly needsHole?: boolean | undefined;
   /** The size of the file when it was first read. */
   readonly firstSize?: number | undefined;

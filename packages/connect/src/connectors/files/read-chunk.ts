@@ -1,4 +1,4 @@
-/** Moves a cursor through a file, and from a copy to the file that was truncated. */
+/** Reads a file chunk by chunk, and joins a record that a copytruncate rotation split across two files. */
 import { Buffer } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import type { SourceRecord } from '../../connector.ts';
@@ -20,7 +20,6 @@ interface ChunkRead {
   readonly records: SourceRecord[];
   /** The new cursor, or undefined if it has not moved. */
   readonly cursor?: Cursor;
-  /** The chunk reaches the end of the file. */
   readonly isLast: boolean;
   readonly isDrained: boolean;
   readonly hasSplitLine?: boolean;
@@ -40,7 +39,7 @@ export async function readChunk(
   const key = Buffer.from(`${settings.host}:${path}`);
   const cursor = stored?.offset ? stored : await firstCursor(content, file, stored, settings);
   if (stored && carriedOf(stored).length > 0 && !stored.cut && !cursor.carried) {
-    // The file does not continue the carried entry, so that one is complete.
+    // The unfinished record from before the truncation does not continue here, so emit it as it is.
     const chunk = new Chunk(carriedOf(stored), stored.encoding);
     const { records } = new Entries(chunk, { ...stored }, settings, key, 'line');
     return { records, cursor: restarted(stored), isLast: false, isDrained: false };
@@ -65,7 +64,8 @@ export async function readChunk(
   const kept = isKept
     ? all.subarray(entries.lastStart * chunk.unitBytes, taken)
     : carried.subarray(taken);
-  // A file that is saved repeatedly without a final newline does not count as appended to.
+  // Growth beyond `firstSize` marks a file as an appended log. Reset it after an unterminated line,
+  // so that a file that is saved repeatedly without a final newline is not taken for one.
   const firstSize = cursor.cut === 'unended' ? file.size : (cursor.firstSize ?? file.size);
   const moved: Cursor = {
     ...state,
@@ -93,7 +93,7 @@ export const restarted = (cursor: Cursor): Cursor => ({
   checksum: undefined,
 });
 
-/** The cursors for a copy whose complete entries are read, and for the file that continues it. */
+/** After a copytruncate, moves the copy's unfinished last record to the live file. Returns both new cursors. */
 export async function carriedOver(
   content: Content,
   file: FileState,
@@ -113,7 +113,10 @@ export async function carriedOver(
   ];
 }
 
-/** Returns a cursor past any leading zeros and BOM. It keeps the state of `earlier` if the file continues that. */
+/**
+ * Returns a cursor past any leading zeros and BOM. If the file continues the text that it had
+ * before a truncation, the cursor keeps the parser's state from `earlier`.
+ */
 async function firstCursor(
   content: Content,
   file: FileState,
@@ -144,7 +147,7 @@ async function firstCursor(
   };
 }
 
-/** Whether a file was saved anew after a backup: it starts with a header, or the carried JSON is complete. */
+/** Whether a truncated file starts over: it repeats the CSV header, or its last JSON line was already complete. */
 function beginsAnew(head: Buffer, earlier: Cursor, settings: Settings): boolean {
   const chunk = new Chunk(head, earlier.encoding);
   if (settings.format === 'jsonl')
@@ -158,7 +161,7 @@ function beginsAnew(head: Buffer, earlier: Cursor, settings: Settings): boolean 
 const firstFields = (chunk: Chunk, { delimiter }: Settings): readonly string[] =>
   readRow(chunk, 0, delimiter ?? delimiterOf(chunk.units, 0)).fields;
 
-/** Returns the cursor's unfinished entry, or no bytes if an older release has moved the cursor past it. */
+/** Returns the bytes of the cursor's unfinished record, or none if they were saved for a different offset. */
 const carriedOf = ({ carried, offset }: Cursor): Buffer =>
   Buffer.from(carried?.before === offset ? carried.base64 : '', 'base64');
 

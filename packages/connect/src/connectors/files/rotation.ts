@@ -23,7 +23,7 @@ export interface Rotated extends Listed {
 
 export interface Member {
   readonly position: Position;
-  /** `deleted` is still being read, and `finished` was read to its end. `lost` has gone while no worker ran. */
+  /** What became of the file. `finished`: deleted and fully read. `lost`: it vanished while no worker ran. */
   readonly status: 'current' | 'truncated' | 'renamed' | 'deleted' | 'finished' | 'lost';
   /** The open file's id. Like `content`, it is missing if the status is `lost`. */
   readonly id?: string;
@@ -95,7 +95,8 @@ export class RotationFinder {
       return undefined;
     let shorter: Rotated | undefined;
     for (const file of this.#unexplained()) {
-      // The file's own archive may already have existed when the file was first listed.
+      // A file that looks like this file's archive is a candidate even if it predates
+      // `knownUntilMs`.
       const isSame =
         !isInPlace(member) &&
         (file.form === 'same' ? file.modifiedMs >= modifiedMs : file.modifiedMs === modifiedMs);
@@ -130,7 +131,7 @@ export class RotationFinder {
       if (!isMissed && COMPRESSED.test(file.path)) continue;
       if (await this.#isCopy(file)) this.#copies.add(file);
       else if (isMissed && (await this.#open(file))) this.#missed.push(file);
-      // The file was truncated after its status was determined, so the next listing decides.
+      // The live file was truncated just now, so this may be its copy. Skip it until the next scan.
       else if (!hasRotated && position.cursor && !(await content?.has(position.cursor)))
         this.#copies.add(file);
     }
@@ -143,7 +144,11 @@ export class RotationFinder {
     );
   }
 
-  /** Whether a rotated file is this log's. app2.log counts only once the log used such a name, or was archived. */
+  /**
+   * Whether `file` is a rotation of this log. A name like app2.log may be a separate log. It counts
+   * only if app.log has rotated to such a name before, or if it is compressed and app.log has just
+   * vanished.
+   */
   #belongs(file: Rotated, member: Member): boolean {
     const own = [...this.#log.rotated.filter((each) => each.isFollowed), ...this.#heirs.values()];
     if (file.form !== 'numbered' || own.some(({ form }) => form === 'numbered')) return true;
@@ -176,7 +181,7 @@ export class RotationFinder {
     return false;
   }
 
-  /** Whether an empty rotated file exists. It needs the empty archive, or it would match a later file's archive. */
+  /** Whether the log has an empty, uncompressed rotated file, of which an empty gzip archive may be a duplicate. */
   async #hasEmptyOriginal(): Promise<boolean> {
     const originals = this.#log.members
       .filter(({ status }) => status === 'renamed' || status === 'deleted')
@@ -207,7 +212,7 @@ export class RotationFinder {
           modifiedMs > latestMs(position) || (hasRest && modifiedMs === position.modifiedMs),
       );
     } else if (isNewest && content && !isInPlace(member)) {
-      // Unless the open file was only renamed, the first later archive is a copy of it.
+      // If the open file was deleted, the first archive since then has the same lines, so skip it.
       const { modifiedMs } = await content.state();
       const later = archives.filter((file) => file.modifiedMs >= modifiedMs);
       unread = later.slice(status === 'renamed' ? 0 : 1);

@@ -18,7 +18,7 @@ export interface Settings {
   readonly columns?: readonly string[] | undefined;
   readonly flushAfter: number;
   readonly lineEndTimeout?: number | undefined;
-  /** The defaults of `lineEndTimeout`, for a closed file that was saved at once and for one that was appended to. */
+  /** The defaults of `lineEndTimeout` in ms: for a file that was written in one go, and for one that has grown. */
   readonly lineEndDefaults: { readonly saved: number; readonly appended: number };
   readonly maxEntrySize: number;
 }

@@ -15,7 +15,7 @@ import type { Settings } from './settings.ts';
 import type { Position } from './position.ts';
 
 const POLL_MS = 200;
-/** With many files, the pause is this many times as long as the scan, up to the limit. */
+/** The pause between two scans grows by this multiple of a scan's duration, which limits the CPU load. */
 const PAUSE_FACTOR = 5;
 const PAUSE_MS_MAX = 3_000;
 

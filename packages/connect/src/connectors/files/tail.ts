@@ -11,7 +11,10 @@ import type { Settings } from './settings.ts';
 import type { Writers } from './writers.ts';
 
 const CHUNK_BYTES = 120 * 1024;
-/** A growing file's checksum is verified at each change up to SMALL_BYTES, and only when idle above LARGE_BYTES. */
+/**
+ * File sizes that decide when a growing file's checksum is verified, to detect overwritten bytes:
+ * at each change up to SMALL_BYTES, and only while the file is idle above LARGE_BYTES.
+ */
 const [SMALL_BYTES, LARGE_BYTES] = [1024 * 1024, 64 * 1024 * 1024];
 /** Unless a file is small, the next check of its checksum waits this many times as long as the last one took. */
 const COMPARISON_FACTOR = 50;
@@ -25,7 +28,7 @@ interface Seen extends FileState {
   readonly sinceMs: number;
   readonly hasGrown: boolean;
   quietMs: number;
-  /** The flush mode in which reading this version of the file last found nothing new. */
+  /** The `Flush` mode of the last read that found no records. That read is not repeated until the file changes. */
   fruitless?: Flush | undefined;
   isCompared?: boolean;
   /** Whether the unterminated last line is held back because a writer has the file open. */
@@ -71,7 +74,7 @@ export class Tail {
     this.#deps = deps;
   }
 
-  /** Whether the log's newer files must wait for this one. A writer that stays on it cannot block them for ever. */
+  /** Whether this file has unread lines that the log's newer files must wait for. The wait has a time limit. */
   get comesFirst(): boolean {
     const writtenOnMs = (this.#seen?.sinceMs ?? 0) - (this.#heldSinceMs ?? Infinity);
     return !this.isDrained && !this.#seen?.isHeld && writtenOnMs < this.#settings.flushAfter;
@@ -107,7 +110,7 @@ export class Tail {
     this.#seen = seen;
   }
 
-  /** Returns the next records if the position moved. `next`, the log's next file, may get a new position too. */
+  /** Returns the next records, or undefined without progress. `next` is the following file of the same log. */
   async read(next: Tail | undefined): Promise<SourceRecord[] | undefined> {
     const seen = defined(this.#seen, 'the state of a file');
     const isRotated = next !== undefined && this.isRenamed;

@@ -27,7 +27,11 @@ export class Writers {
     return this.#isListed(id, path);
   }
 
-  /** Looks for a writer in the last scan. Only links that resemble `path` are followed: a network disk may hang. */
+  /**
+   * Whether the last scan of /proc shows the file open for writing. It only stats the descriptors
+   * with the same folder or name as `path`, because any other could be on a network disk that
+   * hangs.
+   */
   async #isListed(id: string, path: string): Promise<boolean> {
     for (const link of partsOf(path).flatMap((part) => this.#last?.links.get(part) ?? [])) {
       const stats = await visible(stat(link, { bigint: true }));
@@ -37,7 +41,7 @@ export class Writers {
   }
 }
 
-/** The keys to find a file by: its folder survives a rotation, and its name a different mount in a container. */
+/** Open files are indexed by folder and by name: rotation changes the name, and a container's mount the folder. */
 const partsOf = (path: string): string[] => [dirname(path), basename(path)];
 
 async function linksByPart(): Promise<Map<string, string[]>> {

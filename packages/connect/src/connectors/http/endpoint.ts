@@ -44,7 +44,7 @@ const ADVICE = new Map([
 const ANSWER_CHARACTERS_MAX = 64 * 1024;
 const EXCERPT_CHARACTERS = 200;
 const RETRY_AFTER_MS_MAX = 3_600_000;
-/** The longest `Retry-After` to sleep through. Longer waits go to the worker, which can stop or rebalance. */
+/** The longest `Retry-After` to sleep through. A longer one throws, so that the wait cannot block a rebalance. */
 const SLEEP_MS_MAX = 2_000;
 
 export class Endpoint {

@@ -81,7 +81,7 @@ async function sendBatch(
 ): Promise<void> {
   const status = await endpoint.send(several(records, idOf), signal);
   if (status < 400 || records.length === 1) return;
-  // A retry may be batched differently, so a conflict may cover only some records: resend halves.
+  // The receiver reports a duplicate, but may have only some of these records. Resend each half.
   const half = records.length >> 1;
   await sendBatch(endpoint, records.slice(0, half), idOf, signal);
   await sendBatch(endpoint, records.slice(half), idOf, signal);
@@ -113,7 +113,8 @@ function several(records: readonly SinkRecord[], idOf: IdOf): Message {
     ...field('key', key),
     ...field('value', value),
   }));
-  // The key hashes all ids, or the receiver would drop the records that a retried batch gained.
+  // Hash all ids into the idempotency key, so a retry with more records is not taken for a
+  // duplicate.
   const hash = createHash('sha256').update(items.map(({ id }) => id).join());
   return { body: jsonOf(items), headers: { 'idempotency-key': hash.digest('hex') } };
 }

@@ -9,7 +9,7 @@ import type { CollationOptions } from 'mongodb';
 import { doubleOf } from './from-bson.ts';
 
 type NumberType = 'Int' | 'Long' | 'Double' | 'Decimal';
-/** The canonical BSON type for each position in an `_id` and each numeric range, as drivers pick types by range. */
+/** The BSON type to which each number in an `_id` is normalized, by its place in the id and its magnitude. */
 export type NumberTypes = Readonly<Record<string, NumberType>>;
 
 /** How many numbers in one `_id` get their own canonical type. Further numbers share the last one. */
@@ -29,7 +29,7 @@ const TOKEN = new RegExp(
 );
 
 export class CanonicalIds {
-  /** The types seen so far. A new entry replaces the object, and must be stored with the records that caused it. */
+  /** The BSON number types seen in ids so far. It is copied on change, so callers can tell when to commit it. */
   numberTypes: NumberTypes;
   readonly #collation: CollationOptions | undefined;
 

@@ -34,7 +34,7 @@ interface CopyPosition {
   readonly done?: number;
   /** The last `_id`, as Extended JSON. */
   readonly id?: string | undefined;
-  /** The state of `CanonicalIds`. It is missing if a release without canonical ids began the topic. */
+  /** The BSON types to which numbers in ids are normalized for partitioning. Older releases did not store it. */
   readonly numberTypes?: NumberTypes;
 }
 
@@ -177,7 +177,11 @@ export class Capture {
     yield batch(true);
   }
 
-  /** Resumes a copy at `id` with `min`, as `$gt` matches one type only. An id the driver cannot send restarts it. */
+  /**
+   * The query options that resume the initial copy at `id`. They use `min`, because `$gt` only
+   * matches ids of the same BSON type. If the driver cannot encode `id` exactly, the copy starts
+   * over.
+   */
   #lowerBound(id: string | undefined): { min?: Document } {
     if (id === undefined) return {};
     const { mongodb } = this.#connection;
@@ -235,7 +239,7 @@ export class Capture {
     }
   }
 
-  /** Turns an event into records. `current` is the document, if it exists although the event says it is gone. */
+  /** Turns an event into records. `current` is set if the document only seems gone because its shard key changed. */
   #recordsOf(event: ChangeEvent, current: Buffer | undefined): SourceRecord[] {
     const envelopes = this.#collections.get(event.ns?.coll ?? '')?.envelopes;
     if (envelopes === undefined) return [];
@@ -246,7 +250,7 @@ export class Capture {
     return envelopes.changed({ ...event, documents: [key, before, current, updated] });
   }
 
-  /** Updates and returns the positions of the collections whose ids have brought a new type. */
+  /** Updates and returns the positions of the collections whose `numberTypes` have changed since the last call. */
   #newNumberTypes(): Record<string, Position> {
     const changed = [...this.#collections].filter(
       ([, { ids, position }]) => position.numberTypes && position.numberTypes !== ids.numberTypes,
@@ -312,7 +316,8 @@ export class Capture {
     let position = stored ?? { uuid, isCopied: !this.#settings.copy, numberTypes: {} };
     if (position.uuid !== uuid) throw replaced(name);
     const topic = topicOf(this.#settings.name, db.databaseName, name);
-    // A topic with one partition can switch to canonical ids, as no key changes its partition.
+    // Older releases did not normalize ids for partitioning. With one partition, it is safe to
+    // start.
     if (position.numberTypes === undefined && (await topics?.partitionCount(topic)) === 1)
       position = { ...position, numberTypes: {} };
     const collation = found.options?.['collation'] as CollationOptions | undefined;

@@ -49,7 +49,6 @@ export class Connection {
   readonly mongodb: Driver;
   readonly client: MongoClient;
   readonly db: Db;
-  /** Whether the deployment is a sharded cluster. `connect` sets it. */
   isSharded = false;
   readonly #settings: Settings;
   readonly #role: string;

@@ -81,7 +81,7 @@ interface Settings {
   readonly name: string;
   readonly collection: string;
   readonly ids: CanonicalIds;
-  /** The topic has records that were partitioned by their keys alone, so later ones must be too. */
+  /** Whether to partition by the raw key instead of the normalized `_id`, as an older release did in this topic. */
   readonly keepsPartitions: boolean;
   readonly logger: ClientLogger;
 }
@@ -147,7 +147,9 @@ export class Envelopes {
     };
     const { id } = this.#read(key);
     if (op === 'd') return this.#deletion(id, envelope);
-    // A write can change the type of `_id`, and with it the key. The `after` of an update may be from a later write.
+    // A write can change the type of `_id` (1 to 1.0), and so the record's key. For an update,
+    // check that it set `_id` itself, because `after` is looked up later and may show a newer
+    // write.
     const newId = after?.id ?? id;
     if (newId === id || (updated !== undefined && !ID_PATH.test(updated.json)))
       return [this.#record(id, envelope)];

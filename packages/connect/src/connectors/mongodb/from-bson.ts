@@ -111,7 +111,6 @@ export class BsonReader {
     return this.#bytes.subarray(this.#skip(length), this.#at);
   }
 
-  /** Advances by `length` bytes, and returns the previous position. */
   #skip(length: number): number {
     this.#at += length;
     return this.#at - length;

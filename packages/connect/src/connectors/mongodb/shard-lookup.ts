@@ -31,7 +31,7 @@ export class ShardLookup {
     this.#logger = logger;
   }
 
-  /** Finds the events without a document whose `_id` may still exist, and warns of inserted ids that exist twice. */
+  /** Returns the events whose document seems gone, but still exists on some shard. Also warns of duplicate ids. */
   async findMoved(
     events: readonly ChangeEvent[],
     collections: ReadonlyMap<string, { ids: CanonicalIds }>,

@@ -40,7 +40,7 @@ const REFUSALS = new Set(
 const TOO_LARGE = /^RangeError|^MongoInvalidArgumentError: Document is larger/;
 const CONFLICT_RETRY = { initialMs: 10, maxMs: 500 };
 const CONFLICTS_MAX = 10;
-/** How many deferred keys one transaction tries. A refusal aborts it, and repeats the work for all of them. */
+/** How many keys with conflicts are retried per transaction. It is small, as one refused write aborts them all. */
 const CHUNK_KEYS = 32;
 /** A transaction must be short, so a large collection is emptied in several. */
 const DELETIONS_MAX = 5_000;
@@ -57,7 +57,7 @@ interface StoredOffset {
   readonly writes: number;
 }
 
-/** A deferred record. It is stored in the offsets collection, so that it needs no further rights. */
+/** A record that waits for a unique index conflict to clear. It is stored in the offsets collection. */
 interface DeferredDocument extends Pick<StoredRecord, 'bytes'> {
   readonly _id: { pipeline: string; topicId: string; deferred: string };
 }
@@ -238,7 +238,7 @@ export class Writer implements TableWriter<Row> {
     return isCommitted || refused.size > 0 ? refused : undefined;
   }
 
-  /** Deletes the document and writes it anew, with the old fields that its writes keep. */
+  /** Returns operations that delete the document and insert it again with `writes` applied. */
   async #reinsertion(writes: readonly Write[]): Promise<AnyBulkWriteOperation[]> {
     const [first] = writes;
     if (first === undefined) return [];
@@ -293,7 +293,8 @@ function classified(error: unknown): unknown {
   if (TOO_LARGE.test(String(error)))
     return new RefusedError('it is larger than the 16 MiB that MongoDB takes');
   if (codeOf(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
-  // Under a collation, the initial copy may have a newer spelling of the id. A deletion follows.
+  // With a case-insensitive collation, this write may be for the `_id` "ann" while the initial copy
+  // already stored a newer "Ann". A later deletion resolves that, so treat it as a conflict.
   if (codeOf(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
     return new ConflictError(messageOf(error));
   return REFUSALS.has(codeOf(error)) ? new RefusedError(messageOf(error)) : error;

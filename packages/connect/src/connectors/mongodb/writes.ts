@@ -73,7 +73,7 @@ export function operationsOf(writes: readonly Write[]): AnyBulkWriteOperation[] 
     .sort((a, b) => Number('deleteOne' in b) - Number('deleteOne' in a));
 }
 
-/** Derives `_id` from a key. A key with one field gives that field's value, which is JSON text in Debezium's `id`. */
+/** Derives `_id` from a record's key. A single field is unwrapped, and Debezium's `id` is parsed as JSON. */
 function idOf(key: unknown, isExtended: boolean): unknown {
   const [only, second] = isObject(key) ? Object.entries(key) : [];
   if (only === undefined || second !== undefined || only[0].startsWith('$')) return key;

@@ -10,7 +10,7 @@ import type { StoredFile } from './store.ts';
 import type { Target } from './writer.ts';
 
 type Published = StoredFile & FileName;
-/** A file that this pipeline wrote. Its records from `timelineEnd` on are not in the topic. */
+/** A file that this pipeline wrote. A failover or restore cut offsets from `timelineEnd` on out of the topic. */
 type OwnFile = Published & { readonly timelineEnd: number };
 
 export async function compare(target: Target, verification: SinkVerification<Row>): Promise<void> {
@@ -85,7 +85,7 @@ interface Line {
 
 class Reader {
   readonly file: OwnFile;
-  /** Whether lines can be matched to records. Without offsets they are counted, so no record may have expired. */
+  /** Whether lines can be matched to records: they include offsets, or the topic still has the file's first record. */
   readonly isComparable: boolean;
   readonly #range: DeliveredRange;
   readonly #verification: SinkVerification<Row>;

@@ -16,7 +16,6 @@ export interface Format {
   line(record: SinkRecord): Uint8Array | string;
   /** Turns lines into the content of a file. Each chunk of `lines` holds whole lines. */
   encode(lines: Bytes): Bytes;
-  /** The lines of a file. */
   decode(size: number, read: ReadRange): AsyncIterableIterator<Buffer>;
   /** Finds the record's offset at the start of its line, if the format has it. */
   readonly offsetPattern?: RegExp;

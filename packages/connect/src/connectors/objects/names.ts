@@ -1,7 +1,9 @@
 /**
- * A published file is `TOPIC/FOLDER/PARTITION-FIRST-LAST-ORIGIN-UNIQUE.EXTENSION`, with the offsets of its records. Before,
- * it is `_staging/ORIGIN-PARTITION/START-UNIQUE~FOLDER~NAME.tmp`, where START-UNIQUE is the id of its checkpoint.
- * The file `sealed-MARK` in that folder says that the pipeline has gone on with another timeline.
+ * A published file is `TOPIC/FOLDER/PARTITION-FIRST-LAST-ORIGIN-UNIQUE.EXTENSION`, where FIRST and
+ * LAST are offsets. Until the commit, it is
+ * `_staging/ORIGIN-PARTITION/START-UNIQUE~FOLDER~NAME.tmp`, where START-UNIQUE is the id of its
+ * checkpoint. A file `sealed-MARK` in that folder says that the pipeline now reads a failed-over or
+ * restored copy of the topic.
  */
 import { createHash } from 'node:crypto';
 

@@ -46,7 +46,7 @@ export const FILE_SETTINGS: { [Name in keyof Required<Settings>]: z.ZodType<Sett
   maxAge: duration.default(60_000),
 };
 
-/** The end of each store's template. */
+/** The settings that the pipeline templates for S3, HDFS and local folders share. */
 export const FILE_TEMPLATE = `  format: jsonl # or parquet, or lines for the bare values
   # By the time of each record, in UTC. There are also {hour} and {minute}.
   folders: 'date={year}-{month}-{day}'

@@ -8,7 +8,7 @@ import { NEWLINE } from './formats.ts';
 
 const FOLDERS_MAX = 500;
 const EXTENTS_MAX = 20_000;
-/** Neighbouring extents are joined up to this size. */
+/** Adjacent byte ranges of the spool file that go to the same folder are merged up to this size. */
 const EXTENT_BYTES = 256 * 1024;
 /** A reused buffer. V8 lets about 32 MiB of dead buffers pile up before it collects them. */
 const scratch = Buffer.allocUnsafe(EXTENT_BYTES);
@@ -26,7 +26,7 @@ interface Spooled {
   readonly extents: { readonly at: number; length: number }[];
 }
 
-/** A temporary file of lines. Its I/O seldom blocks, and is synchronous so one partition at a time has a buffer. */
+/** A temporary file of lines. Its I/O is synchronous, so that all partitions can share one write buffer. */
 export class Spool {
   readonly folders: Map<string, Spooled> = new Map();
   bytes = 0;

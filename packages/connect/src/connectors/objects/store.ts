@@ -11,7 +11,6 @@ export interface StoredFile {
 }
 
 export interface Store {
-  /** The store's location, for messages. */
   readonly name: string;
   /** Creates a file and its folders. It is durable when this resolves. */
   put(path: string, content: Bytes, signal: AbortSignal): Promise<void>;

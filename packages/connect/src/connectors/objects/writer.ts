@@ -36,7 +36,7 @@ export interface Target {
 }
 
 export class FileWriter implements SinkWriter<Row> {
-  /** The mark that `seal` has stored for this timeline, or undefined if it is not sealed. */
+  /** The number that `seal` stored to block further writes after a failover or restore. Otherwise undefined. */
   offset: number | undefined;
   readonly #target: Target;
   readonly #partition: SinkPartition;
@@ -102,7 +102,7 @@ export class FileWriter implements SinkWriter<Row> {
     const names = await this.#staged();
     const seal = names.find((name) => name.startsWith(SEAL_PREFIX));
     if (seal !== undefined) this.offset = parseInt(seal.slice(SEAL_PREFIX.length));
-    // Without a checkpoint, the offset proves no commit, so staged files must be left alone.
+    // Without a committed checkpoint id, we cannot tell which staged files are obsolete. Keep them.
     if (seal !== undefined || committed === '') return;
     for (const name of names) {
       const { checkpoint, start, target } = parseStagedName(name);
@@ -113,8 +113,8 @@ export class FileWriter implements SinkWriter<Row> {
   }
 
   /**
-   * Finds the next offset from the published files, because the group may have lost commits. One
-   * published file proves that its checkpoint was committed, so its other files are published too.
+   * Finds the next offset from the published files, because a failover may have lost the group's
+   * last commits. If only some files of the last checkpoint were published, it publishes the rest.
    */
   async recover(): Promise<number> {
     const { topic, partition, offset, signal } = this.#partition;

@@ -42,7 +42,10 @@ export interface CaptureOptions extends Selection {
 
 export interface CaptureDeps {
   readonly session: Session;
-  /** Copies have a connection of their own: the server would decode older changes with the columns that a copy has cached. */
+  /**
+   * A separate connection for initial copies. On the replication connection, a copy would make the
+   * server cache the table's current columns, and then use them to decode older changes.
+   */
   readonly snapshot: Session;
   readonly replication: Session;
   readonly positions: Positions;
@@ -99,7 +102,8 @@ export class Capture {
     const { session, snapshot, positions } = this.#deps;
     const tables = this.#options.tables.filter(({ sql }) => !positions.all.get(sql)?.isCopied);
     if (positions.get(LOG).lsn !== NO_LSN && tables.length === 0) return;
-    // Wait for this commit, or the next attempt could mistake aborted rows for an earlier copy.
+    // Commit the tables' positions before any row. Otherwise, after a crash, the aborted rows in
+    // the topic could look like an earlier copy that must be truncated.
     yield* this.#commit(await this.#beginCopy(tables));
     const wanted = copy ? tables : [];
     const estimate = await estimateRows(snapshot, wanted);
@@ -129,7 +133,7 @@ export class Capture {
     snapshot.close();
   }
 
-  /** Takes the snapshot and sets the positions. Returns a truncation for each table whose earlier records the copy replaces. */
+  /** Takes the snapshot and sets the positions. Returns a truncation record for each table that is copied anew. */
   async #beginCopy(tables: readonly Table[]): Promise<SourceRecord[]> {
     const { slot, copy, formatOf } = this.#options;
     const { session, snapshot, positions } = this.#deps;
@@ -162,7 +166,7 @@ export class Capture {
     return records;
   }
 
-  /** Whether the table's copy must replace earlier records. After a reset, only the topic can show that. */
+  /** Whether the topic has outdated records of the table, so that its copy must begin with a truncation record. */
   async #isStale(table: Table): Promise<boolean | undefined> {
     const { pipeline, outbox } = this.#options;
     const { positions, topics } = this.#deps;
@@ -248,7 +252,7 @@ export class Capture {
         );
   }
 
-  /** Returns, with a warning, the tables whose equal keys may go to different partitions as their texts differ. */
+  /** Finds and warns of tables partitioned by their keys' text, which may separate equal keys like 1.0 and 1.00. */
   async #scatteredTables(): Promise<Set<Table>> {
     const { tables, outbox, pipeline } = this.#options;
     const { positions, topics, logger } = this.#deps;

@@ -12,7 +12,6 @@ export interface ValueType {
 export interface Column extends ValueType {
   readonly name: string;
   readonly attnum: number;
-  /** The column's SQL type, as declared. */
   readonly type: string;
   /** The SQL type for casts. It has no length, because a cast would silently cut a value to that length. */
   readonly baseType: string;

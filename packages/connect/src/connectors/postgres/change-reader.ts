@@ -1,8 +1,9 @@
 /**
- * Turns replication messages into records, and knows the position after them: all transactions that commit before `lsn`, and
- * the first `count` changes of the one that commits at `lsn`. Started there, PostgreSQL sends that transaction again in full.
- * Changes that give no record count too, so the position does not depend on the settings. Rows that are held back until the
- * commit count once more, after all changes.
+ * Turns replication messages into records, and tracks the position after them. A position covers
+ * all transactions that commit before `lsn`, and the first `count` changes of the one that commits
+ * at `lsn`, which PostgreSQL sends again in full after a restart. `count` includes changes that
+ * give no record, so it does not depend on the settings. A row that `DeferredRows` buffers until
+ * the commit is counted a second time when it is emitted.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -31,7 +32,7 @@ interface ReaderDeps {
   readonly session: Session;
   readonly positions: Positions;
   readonly inspector: Inspector;
-  /** The tables whose equal keys may go to different partitions. */
+  /** The tables in which equal keys with different texts, such as 1.0 and 1.00, may go to different partitions. */
   readonly scattered: ReadonlySet<Table>;
 }
 
@@ -52,13 +53,12 @@ export class ChangeReader {
   readonly #selection: Selection;
   readonly #deps: ReaderDeps;
   readonly #relations = new Map<number, Known>();
-  /** The tables that have held rows back in this transaction. */
+  /** The tables with a deferrable key whose new rows are buffered until the current transaction commits. */
   readonly #holding = new Set<Known>();
   readonly #records: SourceRecord[] = [];
   #transaction: { readonly atMs: number; readonly xid: number } | undefined;
-  /** The number of changes seen in the current transaction. */
   #seen = 0;
-  /** The latest Relation message since the last change. Before a partition's first row, it names that partition. */
+  /** The latest Relation message since the last change. It tells which table partition the next row belongs to. */
   #described: Relation | undefined;
   #visibleXid: number | undefined;
 
@@ -131,7 +131,7 @@ export class ChangeReader {
     return true;
   }
 
-  /** Returns a relation's state, or undefined to skip a change whose table is not read or that a copy covers. */
+  /** Returns a table's state, or undefined to skip the change: the table is not selected, or its copy includes it. */
   #knownOf(oid: number): Known | undefined {
     const known = this.#relations.get(oid);
     return known && this.lsn >= known.since && !this.#deps.positions.get(known.table.sql).isStale
@@ -149,7 +149,7 @@ export class ChangeReader {
     }
   }
 
-  /** Emits a change, or holds it back until the commit. A replayed change only rebuilds the held rows. */
+  /** Emits a change, or buffers it if the table's key is deferrable. Unless `isNew`, nothing is emitted. */
   #pass(known: Known, change: RowChange, isNew: boolean): void {
     const { table, deferred } = known;
     const cause = isNew && change.before !== null && this.#hazardOf(known, change);
@@ -187,7 +187,10 @@ export class ChangeReader {
     this.#holding.clear();
   }
 
-  /** Emits a change with at least the snapshot's LSN, or sinks would order it before the copy's truncation. */
+  /**
+   * Emits a change. Its LSN is raised to that of the table's initial copy, which may begin with a
+   * truncation record: sinks skip changes with a lower LSN than a truncation.
+   */
   #write({ format, since }: Known, change: RowChange): void {
     format(change.lsn < since ? { ...change, lsn: since } : change, this.#origin(), this.#records);
   }
@@ -207,12 +210,13 @@ export class ChangeReader {
     const earlier = this.#relations.get(oid);
     if (earlier !== undefined) {
       if (isDeepStrictEqual(earlier.relation, relation)) return;
-      // Held rows can be released: PostgreSQL refuses to alter a table while rows share a key.
+      // Emit the rows buffered for a deferrable key. Keys are unique now, or ALTER would have
+      // failed.
       for (const change of earlier.deferred?.release() ?? [])
         if (this.#seen >= this.count) this.#write(earlier, change);
     }
     const names = columns.map(({ name }) => name);
-    // A column that was renamed since the change is found by its place.
+    // If a column was renamed after this WAL message, find its old name by its position.
     const nameThen = (name: string): string | [] =>
       names.includes(name)
         ? name
@@ -233,7 +237,10 @@ export class ChangeReader {
     });
   }
 
-  /** Fills in unchanged large values from the old row. If readers may lack the row, as under a new key, it asks the table. */
+  /**
+   * Fills in the unchanged TOAST values that the WAL omits, from the old row. If consumers may not
+   * have the row yet, for example because its key changed, it queries the table for the rest.
+   */
   async #complete({ table, layout, keyPlaces }: Known, change: RowChange): Promise<RowChange> {
     const { session, positions, inspector } = this.#deps;
     const [{ before }, after] = [change, defined(change.after ?? undefined, 'a new row')];
@@ -246,7 +253,8 @@ export class ChangeReader {
     if (!mayBeUnknown || !after.includes(undefined) || keyPlaces.length === 0) return change;
     await this.#untilVisible();
     if (await fillLargeValues(session, layout, after)) return change;
-    // More updates of this row may come before its deletion.
+    // The row has since been deleted. Consumers will also lack it for any further updates in the
+    // WAL.
     await inspector.expectUnknownRows(table);
     return { ...change, isGone: true };
   }

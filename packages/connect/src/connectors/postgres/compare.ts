@@ -84,7 +84,7 @@ const expectedSql = (columns: readonly Column[]): string =>
 const actualSql = (columns: readonly Column[]): string =>
   `ROW(${columns.map(({ name }) => `t.${quoted(name)}`).join()})::text`;
 
-/** SQL that compares rows by key, with each key's last spelling and last values since its last deletion. */
+/** SQL that folds the edits of each key into the expected row, and compares that with the table's row. */
 function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
   const differing = columns.map(
     (column, at) => `CASE WHEN t.ctid IS NOT NULL AND e.fields ? '${column.attnum}' THEN

@@ -100,8 +100,9 @@ async function writeEach(
 }
 
 /**
- * A source sends the effects of its own cascades. In the target, a cascade could hit a row that has got another parent in a
- * partition that is behind. So the deletion waits until no other row of the table refers to it.
+ * Builds checks that refuse to delete a row while other rows of the table refer to it with a
+ * cascading foreign key. Such a row may have a new parent in a record that another partition has
+ * yet to write. No cascade is needed, because the source sends the effects of its own as records.
  */
 export async function cascadeChecks(
   session: Session,
@@ -115,7 +116,7 @@ export async function cascadeChecks(
     const captured = deletions.filter(isChecked);
     if (captured.length === 0) return [];
     return keys.flatMap(({ name, columns, referenced }) => {
-      // The lock keeps other partitions from adding such a row after the search.
+      // Lock the parent rows, so that no other writer adds a child row after the search below.
       const lock = (match: string): string =>
         `SELECT FROM given, ${table.from} t WHERE ${match} FOR UPDATE OF t`;
       const search = (match: string): string =>
@@ -145,7 +146,7 @@ export async function emptyTable(session: Session, table: Table): Promise<void> 
   await session.query(`${mayTruncate ? 'TRUNCATE' : 'DELETE FROM'} ${table.from}`);
 }
 
-/** Deletes the rows. Each group then begins with its old row, so columns without a field keep their values. */
+/** Deletes the groups' rows, and prepends each old row to its group, so that unedited columns are restored. */
 async function takeOut(session: Session, table: Table, groups: readonly Group[]): Promise<Group[]> {
   const texts = table.columns.map(({ name }) => `t.${quoted(name)}::text`).join();
   const edits = groups.flat();

@@ -10,7 +10,7 @@ const HELD_BYTES_MAX = 128 * 1024 * 1024;
 const ROW_BYTES = 400;
 
 export class DeferredRows {
-  /** Rows were passed on before the commit, so a later update or deletion in this transaction may hit the wrong one. */
+  /** Whether the buffer overflowed before the commit, so that two emitted rows may have the same key. */
   isAmbiguous = false;
   readonly #keyPlaces: readonly number[];
   readonly #held = new Map<string, RowChange[]>();
@@ -20,7 +20,7 @@ export class DeferredRows {
     this.#keyPlaces = keyPlaces;
   }
 
-  /** Takes a change, and returns the changes that can be emitted now. A row that takes a key is held back. */
+  /** Returns the changes that can be emitted now. Inserted rows, and rows with a new key, wait for `release`. */
   pass(change: RowChange): RowChange[] {
     const { op, before, after } = change;
     if (op === 't') return [...this.release(), change];

@@ -10,7 +10,10 @@ export interface Edit {
   readonly isDeletion: boolean;
   /** Whether the edit comes from a change event of a source database. */
   readonly isCaptured?: boolean;
-  /** The source row's key hash and LSN, if the target has another key. With `mustOwn`, `texts` may be a placeholder. */
+  /**
+   * The source row's key hash and the change's LSN, if source and target have different key
+   * columns. `mustOwn` marks a deletion whose target key may be just Debezium's placeholder 0.
+   */
   readonly owner?: { readonly key: string; readonly lsn: bigint; readonly mustOwn: boolean };
   /** The value of each of the table's columns. With undefined, a column keeps its value or gets its default. */
   readonly texts: readonly (string | null | undefined)[];
@@ -44,7 +47,7 @@ export async function insertAll(
   }
 }
 
-/** Gives edits with equal keys the same number. Only the server knows which are equal, such as a UUID in capitals. */
+/** Returns a number for each edit, the same for equal keys. PostgreSQL compares them, as their texts may differ. */
 export async function identify(
   session: Session,
   table: Table,
@@ -63,7 +66,7 @@ export async function identify(
   return ids ?? [];
 }
 
-/** A statement that has the edits' keys in `given`, and the table as `t`. `match` joins the two. */
+/** Builds a statement on the edits' keys. `sqlOf` gets the condition that joins them (`given`) to the table (`t`). */
 export function byKeys(
   table: Table,
   edits: readonly Edit[],
@@ -127,7 +130,7 @@ export function upsertStatements(
   );
   for (const [id, edit] of replaceInPlace && canReplace ? rows : []) {
     if (table.hasDeferrableKey && edit.texts.includes(undefined)) continue;
-    // An upsert replaces a row if it has all columns.
+    // Drop the key's deletion. If the new row has all columns, a plain upsert replaces the old one.
     if (!deletions.delete(id) || !edit.texts.includes(undefined)) continue;
     rows.delete(id);
     replacements.push(edit);
@@ -174,7 +177,7 @@ const query = <Row extends object>(
 ): Promise<Row[]> =>
   session.query(`${givenSql(columns)} ${sql}`, ...arraysOf(table, columns, edits));
 
-/** One statement for each set of columns. */
+/** Groups the edits by the columns that they set, and builds one statement for each group. */
 function statementsOf(table: Table, edits: Iterable<Edit>, sqlOf: typeof insertSql): Statement[] {
   const groups = new Map<string, Edit[]>();
   for (const edit of edits) {

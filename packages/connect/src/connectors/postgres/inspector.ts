@@ -1,6 +1,7 @@
 /**
- * Watches the catalog for what changes rows without events, and does what `onAlter` says. The catalog is ahead of the log that
- * has been read. So an alteration that the log may still explain is pending until the reader has caught up with it.
+ * Polls PostgreSQL's catalog for DDL that changes rows without replication events, and applies
+ * `onAlter`. In the catalog, such DDL can look like a TRUNCATE, which does have an event. So the
+ * decision stays pending until the WAL has been read up to the time of the poll.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { ClientLogger } from '@relevo/client';
@@ -27,14 +28,14 @@ interface InspectorDeps {
 
 interface Pending extends Alteration {
   readonly lsn: bigint;
-  /** The sampled rows that differed from the table before `lsn`. */
+  /** The sampled rows that did not match the table at the first check. They are checked again at `lsn`. */
   readonly differing?: readonly string[];
 }
 
 export class Inspector {
   /** The tables must be described again, and some may need a copy. */
   needsRestart = false;
-  /** The alterations that the WAL may still explain, by table. Each happened before its `lsn`. */
+  /** The table changes seen in the catalog. Each is judged once the WAL has been read up to its `lsn`. */
   readonly pending: Map<Table, Pending> = new Map();
   readonly #selection: Selection;
   readonly #deps: InspectorDeps;
@@ -61,7 +62,7 @@ export class Inspector {
       positions.update(LOG, { horizon: any.horizon });
   }
 
-  /** Takes a new sample of each table whose sampled rows are gone, or had other columns. */
+  /** Hashes a few rows of each table that has no such sample, or whose columns have changed since it was taken. */
   async renewSamples(): Promise<void> {
     const { session, positions } = this.#deps;
     for (const table of this.#selection.tables) {
@@ -71,7 +72,8 @@ export class Inspector {
       if (isDeepStrictEqual([sample?.key, sample?.columns], [table.key, columns])) continue;
       try {
         await session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE NOWAIT`);
-        // The sample must not be of a rewrite that no inspection has seen.
+        // Skip a table altered since the last inspection: a new sample would hide its changed
+        // values.
         if (isSame(shape, (await shapesOf(session, [table])).get(table.oid)))
           positions.update(table.sql, { sample: await takeSample(session, table.sql) });
       } catch (error) {
@@ -81,7 +83,7 @@ export class Inspector {
     }
   }
 
-  /** Checks the layout of the WAL's next change. After a type widening that changed values, `onAlter` applies. */
+  /** When the WAL first shows a column with a widened type, applies `onAlter` if sampled rows have changed. */
   async described(table: Table, { columns }: Layout, xid: number): Promise<void> {
     const { session, positions } = this.#deps;
     const widened = this.pending.get(table)?.widened;
@@ -99,7 +101,7 @@ export class Inspector {
     return any !== undefined && ((xid - any.horizon) | 0) < 0;
   }
 
-  /** Handles a truncation of the whole table in the WAL, which may explain a pending alteration. */
+  /** Handles a TRUNCATE in the WAL. It gives the table a new file, which must no longer count as a rewrite. */
   async truncated(table: Table, xid: number): Promise<void> {
     const { positions } = this.#deps;
     const [{ shape }, now] = [positions.get(table.sql), this.#shapes.get(table.oid)];
@@ -124,18 +126,23 @@ export class Inspector {
     );
   }
 
-  /** Acts on the pending alterations that the WAL, now read up to `lsn`, has not explained. */
+  /** Call this when the WAL has been read up to `lsn`. It judges the catalog changes that were seen before then. */
   async reached(lsn: bigint): Promise<void> {
     for (const [table, alteration] of this.pending) {
       if (lsn < alteration.lsn) continue;
-      // Wait for any uncommitted truncation, which would follow the new copy with a lower LSN.
+      // Wait for any open TRUNCATE. Its record would otherwise follow the rows of a new copy of the
+      // table, although it has a lower LSN.
       await this.#deps.session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE; COMMIT`);
       await this.inspect();
       if (this.pending.get(table) === alteration) await this.#decide(table, alteration, lsn);
     }
   }
 
-  /** Judges a pending alteration. A sampled row may be newly written, so it must still differ once the WAL is read. */
+  /**
+   * Accepts a change of a table, or applies `onAlter`. After a type widening, a sampled row must
+   * differ in two checks, because the first difference may be an ordinary update that is still
+   * unread in the WAL.
+   */
   async #decide(table: Table, alteration: Pending, lsn: bigint): Promise<void> {
     const { session, positions, logger } = this.#deps;
     const { widened, differing: earlier } = alteration;
@@ -166,7 +173,7 @@ export class Inspector {
     return parseLsn(lsn);
   }
 
-  /** Applies `onAlter`. With `lsn`, data that is only missing may be copied from there, without a truncation. */
+  /** Applies `onAlter`. If consumers only lack data and `lsn` is given, it may recopy the table without truncating. */
   react(table: Table, { cause, effect }: Alteration, lsn?: bigint): void {
     const { positions, logger } = this.#deps;
     const { onAlter, copy } = this.#selection;
@@ -204,14 +211,14 @@ export class Inspector {
           'its key has changed to a wider type, and a wider schema for "encode" moves keys to other partitions',
       });
     const lsn = await this.#logEnd();
-    // A newly attached partition may have brought rows that have since been updated and deleted.
+    // An attached partition brings rows without insert events, so consumers may not have them.
     if (now.leaves.length > shape.leaves.length && this.#selection.onAlter !== 'ignore')
       await this.expectUnknownRows(table);
     if (alteration === undefined) this.#accept(table);
     else this.pending.set(table, { ...alteration, lsn });
   }
 
-  /** Notes that the updates committed until now may be of rows that readers do not have. */
+  /** Notes that updates up to the WAL's current end may be for rows that the topic's consumers never received. */
   async expectUnknownRows({ sql }: Table): Promise<void> {
     const { session, positions } = this.#deps;
     const { lsn } = await session.one<{ lsn: string }>('SELECT pg_current_wal_insert_lsn() AS lsn');

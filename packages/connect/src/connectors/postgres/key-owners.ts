@@ -27,10 +27,10 @@ const COLUMNS =
 const HASH_LENGTH = 22;
 
 const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
-/** A row of the table. `spelling` is a JSON array of texts. */
+/** Records which source row (`owner`) last wrote a target key. `spelling` has the key's texts as a JSON array. */
 type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
-/** Identifies a change's source row. Returns undefined without an LSN, or if one partition orders the target key. */
+/** Identifies a change's source row. Undefined without an LSN, or unless the target is keyed by other columns. */
 export function ownerOf({ key }: Table, change: Change): Edit['owner'] {
   const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
@@ -84,7 +84,11 @@ export class KeyOwners {
     this.#advice = advice;
   }
 
-  /** Without an owners table, refuses deletions, which could hit a new owner's row. Updates leave their old rows. */
+  /**
+   * Restricts the edits if the table of key owners cannot be used. A key may by now belong to
+   * another source row, so a deletion is refused, and an update that changes the key leaves its old
+   * row behind.
+   */
   feasible(edits: Edit[]): Edit[] {
     const advice = this.#advice;
     if (advice === undefined) return edits;
@@ -97,8 +101,8 @@ export class KeyOwners {
   }
 
   /**
-   * Returns the groups without the edits that are out of date. Call it in the transaction that writes them. A refusal is thrown,
-   * or put into `refused` under the index of its group.
+   * Drops the edits of keys that another source row has since taken over. Call it in the
+   * transaction that writes the rest. A refusal is thrown, or put into `refused` by group index.
    */
   async admit(
     session: Session,
@@ -138,7 +142,8 @@ export class KeyOwners {
       if (isForeign && (isDeletion || BigInt(entry.lsn) < BigInt(last.lsn))) return [];
       if (isDeletion) owners.delete(id);
       else owners.set(id, entry);
-      // An UPDATE cannot set an identity column, so a new owner deletes and reinserts the row.
+      // If the key passes to another source row, delete and insert: UPDATE cannot set identity
+      // columns.
       const replaces = isForeign && table.columns.some(({ isFixed }, at) => isFixed && texts[at]);
       return replaces ? [{ ...edit, isDeletion: true }, edit] : [edit];
     };
@@ -206,7 +211,7 @@ export class KeyOwners {
   }
 }
 
-/** Entries of equal keys get the same id. The table has only the columns whose spellings are stored. */
+/** Gives entries the same id if PostgreSQL finds their keys equal. `table` must list only the `spelling` columns. */
 async function idsOf(
   session: Session,
   table: Table,

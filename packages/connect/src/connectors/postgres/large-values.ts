@@ -5,7 +5,7 @@ import type { Tuple } from './pgoutput.ts';
 import { STATE, quoted, stateOf } from './session.ts';
 import type { Session } from './session.ts';
 
-/** Fills in the values that the table has now; the log will bring any that came between. Returns false if the row is gone. */
+/** Fills the row's missing TOAST values with the table's current ones. Returns false if the row is gone. */
 export async function fillLargeValues(
   session: Session,
   layout: Layout,

@@ -20,7 +20,7 @@ export interface RowChange {
   readonly oid: number;
   readonly before: Tuple | null;
   readonly after: Tuple | null;
-  /** `after` lacks large values that readers may not have, and the table no longer has the row. */
+  /** Whether `after` lacks TOAST values that could not be looked up, because the row has since been deleted. */
   readonly isGone?: boolean;
 }
 
@@ -49,7 +49,11 @@ export function parseLsn(text: string): bigint {
 export const lsnText = (lsn: bigint): string =>
   `${(lsn >> 32n).toString(16)}/${(lsn & 0xffff_ffffn).toString(16)}`.toUpperCase();
 
-/** Confirms the commits before `lsn`, and asks for a keepalive. One byte more could drop the next transaction. */
+/**
+ * Builds a standby status update that confirms the commits before `lsn`, and asks for a reply. It
+ * does not add the usual 1 to `lsn`, or the server could skip a transaction that commits exactly
+ * there.
+ */
 export function statusUpdate(lsn: bigint): Buffer {
   const bytes = Buffer.alloc(34);
   let at = bytes.write('r');

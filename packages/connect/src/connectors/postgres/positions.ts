@@ -6,11 +6,11 @@ export const LOG = 'log';
 export const NO_LSN = '0/0';
 
 export interface Position {
-  /** Where the log continues (see ChangeReader; 0/0 before the slot exists), or from where a table's changes count. */
+  /** For the WAL: where reading resumes (0/0 before the slot exists). For a table: the LSN of its initial copy. */
   readonly lsn: string;
-  /** The changes that are read at that LSN, or the rows that an interrupted copy has written. */
+  /** For the WAL: how many changes of the transaction at `lsn` were read. For a table: how many rows were copied. */
   readonly count?: number;
-  /** The `Shape.horizon` of the last catalog inspection that left no alteration pending. */
+  /** A transaction id. The DDL of all older transactions has been seen in the catalog and dealt with. */
   readonly horizon?: number;
   /** The id of the table's entry in the publication. */
   readonly entry?: number | undefined;
@@ -19,15 +19,15 @@ export interface Position {
   readonly lastKey?: readonly string[] | undefined;
   /** The table's next copy replaces all its earlier records, so it begins with a truncation. */
   readonly isStale?: boolean;
-  /** An update that commits before this LSN may be of a row that readers do not have. */
+  /** An update that commits before this LSN may be for a row that the topic's consumers never received. */
   readonly unknownRowsUntil?: string;
-  /** Equal keys share a partition. A table keeps the partitioning with which its copy began. */
+  /** Whether keys are normalized for partitioning, so that 1.0 and 1.00 stay together. Only a new copy sets it. */
   readonly isPartitionedByValue?: boolean;
   readonly shape?: Shape | undefined;
   readonly sample?: RowSample | undefined;
 }
 
-/** A few rows of a table, as its records give them at this position. */
+/** The hashes of a few rows as the topic has them. They show whether an ALTER TABLE has changed values. */
 export interface RowSample {
   readonly key: readonly string[];
   readonly columns: readonly string[];

@@ -92,7 +92,6 @@ export async function entriesOf(
   return rows.length === 0 ? undefined : new Map(rows.map(({ sql, entry }) => [sql, entry]));
 }
 
-/** Creates the publication, or adds the tables that it lacks. */
 export async function publish(
   session: Session,
   name: string,

@@ -16,7 +16,7 @@ import type { Session } from './session.ts';
 const ROWS_MAX = 16;
 const HASH_LENGTH = 11;
 
-/** Returns a function that applies a change to the table's sample. A row that leaves it makes room for the next one. */
+/** Returns a function that updates the table's sampled row hashes with a change, and adds rows while there is room. */
 export function sampler(
   layout: Layout,
   positions: Positions,
@@ -44,7 +44,7 @@ export function sampler(
   };
 }
 
-/** Hashes a few rows. If the table is ahead of the position, the changes in between lead to the same hashes. */
+/** Reads a few of the table's current rows, and returns their hashes by key. */
 export async function takeSample(session: Session, name: string): Promise<RowSample> {
   const table = await describeTable(session, name);
   const sample = emptySample(table);
@@ -52,8 +52,9 @@ export async function takeSample(session: Session, name: string): Promise<RowSam
 }
 
 /**
- * The sampled rows that the table lacks or has with other values, each as its key and sampled hash. With `writtenBy`, only rows
- * that this transaction has written count. Undefined: the sample can say nothing about the table's rows.
+ * Returns "key,hash" for each sampled row that is gone or has changed in the table. `writtenBy`
+ * limits that to the rows of one transaction. Returns undefined if the table has rows, but no
+ * usable sample.
  */
 export async function differingRows(
   session: Session,

@@ -3,7 +3,6 @@ import type { Format, Layout } from './envelope.ts';
 
 /** What a pipeline reads, and how. */
 export interface Selection {
-  /** The tables to read, including the outbox. */
   readonly tables: readonly Table[];
   /** The tables that were named with ONLY, which leaves their children out. */
   readonly childless: readonly Table[];

@@ -111,7 +111,6 @@ export class Session {
     await this.#answer(result);
   }
 
-  /** Sends a CopyData message. */
   send(bytes: Buffer): void {
     // The driver's types lack the method.
     (

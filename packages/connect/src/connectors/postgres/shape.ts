@@ -48,8 +48,9 @@ interface Leaf {
 export interface Alteration {
   readonly cause: string;
   /**
-   * `wrong`: further changes do not fit the earlier records. `extra`: readers have rows that are gone. `missing`: they only lack
-   * rows or fields. A truncation that is still in the log may explain these two. `none`: the rows are the same.
+   * What the DDL means for the topic's consumers. `wrong`: new changes no longer fit the rows that
+   * they have. `extra`: they have rows that are gone. `missing`: they lack rows or fields. `none`:
+   * nothing. `extra` and `missing` may turn out to be a TRUNCATE that is still unread in the WAL.
    */
   readonly effect: 'wrong' | 'extra' | 'missing' | 'none';
   /** This column was rewritten with a wider type. The effect is `wrong` after all if sampled rows have changed. */
@@ -96,7 +97,6 @@ const shapesSql = (oids: readonly number[]): string => `
     WHERE indrelid = c.oid AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) keyed
   WHERE c.oid = ANY ('{${oids.join()}}')`;
 
-/** The shapes by the oids of their tables. A dropped table has none. */
 export async function shapesOf(
   session: Session,
   tables: readonly Table[],
@@ -156,7 +156,8 @@ export async function alterationOf(
         effect: 'wrong',
         cause: `${rewriteOf(changed).cause}, which hides whether a partition was truncated`,
       };
-    // A sample can miss a USING that changes few values, such as the nulls. Outside the key, a copy mends those.
+    // ALTER … USING may have changed only rows that were not sampled. So a widened column outside
+    // the key counts as `missing`, which has the table copied again.
     if (changed && altered.length === 0 && now.key !== null)
       widening = {
         ...rewriteOf(changed),
@@ -184,7 +185,7 @@ export async function alterationOf(
       cause: `the column "${filled.name}" was renamed, or added with values`,
     };
   for (const leaf of now.leaves.filter(({ oid }) => !leavesThen.has(oid))) {
-    // If the partition was created attached, only that transaction can have added unseen rows.
+    // If it was attached when it was created, only that transaction's rows can lack insert events.
     const isInPlace = leaf.attachedBy.every((xid) => xid === leaf.createdBy);
     if (await hasRow(leaf, isInPlace ? `xmin = '${leaf.createdBy}'` : 'true'))
       return {
@@ -218,7 +219,7 @@ function changedColumns(
   return { widened, altered };
 }
 
-/** The earlier shape, with the files that a truncation of the whole table in the transaction `xid` explains. */
+/** Returns `earlier`, updated with the new data files that the TRUNCATE in transaction `xid` gave the table. */
 export function afterTruncation(earlier: Shape, now: Shape, xid: number): Shape {
   const leaves = byOid(earlier);
   for (const leaf of now.leaves)

@@ -184,7 +184,7 @@ class PostgresSink implements TableSink {
     };
   }
 
-  /** Gives rows with equal target keys the same id. A key change unites both keys, so their records stay in order. */
+  /** Gives rows with equal target keys the same id. If a row changes its key, the old and new key share one id. */
   async #identify(session: Session, rows: readonly Row[]): Promise<unknown[]> {
     const described = await this.#describe(session);
     const table = { ...described, columns: keyColumns(described) };

@@ -48,7 +48,8 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
     new FatalError(
       `the slot ${name} ${why}, so changes after ${lsn} may be lost. ${BEGIN_ANEW}${more}`,
     );
-  // Sinks place a truncation by its LSN, which must not be lower than those of earlier records.
+  // A restored database may have lower LSNs than the old records, and sinks order truncations by
+  // LSN.
   const ifRestored =
     '. If the database was restored or replaced, first delete the topics and empty their targets';
   if (!slot?.confirmed) throw lost('is gone', ifRestored);

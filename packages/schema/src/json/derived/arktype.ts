@@ -38,7 +38,7 @@ export const ARKTYPE_OPTIONS: Record<string, unknown> = { fallback };
 export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
   fallback: {
     ...fallback,
-    /** JSON Schema cannot count items from the end, so the last ones may be anywhere in the rest. */
+    /** For tuples like [...string[], number], which JSON Schema lacks: allows either type for each rest item. */
     arrayPostfix({ base, elements }: { base: JsonObject; elements: JsonObject[] }): JsonObject {
       const rest = 'additionalItems' in base ? 'additionalItems' : 'items';
       base[rest] = { anyOf: [base[rest] ?? {}, ...elements] };
@@ -71,7 +71,8 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
       props.length === properties.size && props.every(({ key }) => properties.has(key));
     const alike = defaulted.filter(isThis).flatMap(({ props }) => props);
     for (const key of properties.keys()) {
-      // Objects with the same property names are indistinguishable here, so defaults must agree.
+      // Objects are matched to ArkType's by property names. Use a default only if all matches
+      // agree.
       const defaults = new Set(
         alike.filter((each) => each.key === key).map((each) => each.default),
       );
@@ -79,7 +80,7 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
     }
     for (const { props } of structures.filter(isThis)) {
       for (const { key, required, value } of props) {
-        // ArkType also lists copies of a union's branches in which the tag may be anything.
+        // Skip ArkType's internal copies of union branches, whose discriminator accepts any value.
         const { types, values, inPlace } = properties.get(key) ?? ANY;
         const isCopy =
           allows(value, Symbol.iterator) && (types !== ALL_TYPES || values || inPlace[0]);

@@ -28,7 +28,7 @@ export function closedForm(text: string, compile: (text: string) => Node): Node 
   return root;
 }
 
-/** The objects that say nothing about further properties, and that one subschema describes alone. */
+/** Finds the object schemas that can safely get `additionalProperties: false`, as no other schema extends them. */
 export function closableObjects(root: Node): Node[] {
   const all = [...reachable([root])];
   const isShared = (node: Node): boolean =>

@@ -5,7 +5,7 @@ import { same } from '../same.ts';
 import { addNote } from './notes.ts';
 
 const PRESENT_MS = 5_000;
-/** A value below this cannot be the present time, so ordinary defaults need no clock, which simulations forbid. */
+/** A number below this cannot be the current time. Testing it first avoids `Date.now()`, which simulations forbid. */
 const PAST_MS = Date.UTC(2025, 0);
 
 /** Marks the property `name` as computed if its default `make` is a function that varies or returns the time. */

@@ -13,7 +13,7 @@ const TIMES = [
   ':00',
   ...Array.from({ length: 12 }, (_, at) => `:00.${'0'.repeat(at + 1)}`),
 ].map((seconds) => `10:00${seconds}`);
-/** For the formats that have options, these texts show which options a pattern was made with. */
+/** Test strings for each zod format. Those that its regex accepts reveal its options, such as the precision. */
 const SAMPLES = new Map([
   ['z.time', TIMES],
   [
@@ -26,7 +26,11 @@ const SAMPLES = new Map([
   ],
 ]);
 
-/** Drops the reader's constraints that stem from library versions. `lacksNotes`: one schema is from an older SDK. */
+/**
+ * Returns the reader without the constraints that differ from the writer's only because of the
+ * schema library's version. `lacksNotes` says that one of them is from an older SDK, which wrote no
+ * `relevo:` annotations.
+ */
 export function withoutDrift(
   reader: Node,
   written: readonly Node[],

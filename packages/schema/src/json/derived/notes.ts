@@ -8,13 +8,13 @@ import type { JsonObject } from '../../exact-json.ts';
 type Note =
   /** On the root schema: the library that it was derived from, such as `zod`. */
   | 'library'
-  /** On the root schema: the hash of the schema that older SDKs, which wrote no notes, derive instead. */
+  /** On the root schema: the hash of the JSON Schema that older Relevo SDKs generate from the same user schema. */
   | 'plain'
   /** The library's name for the format that `pattern` checks. */
   | 'format'
   /** A keyword, or `required.NAME`, that some versions of the library state differently. */
   | 'varies'
-  /** A property that the definition wants as `undefined` if a record lacks it. */
+  /** A property that must be set to `undefined` before parsing if the record lacks it. */
   | 'undefined'
   /** A property whose default is computed, so that readers would disagree on a record without it. */
   | 'computed'

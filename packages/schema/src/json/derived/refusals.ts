@@ -1,10 +1,10 @@
-/** Why a definition cannot be used for a topic, or for a value. */
+/** Error messages for zod, Valibot or ArkType schemas and values that a topic cannot use. */
 import { SchemaError } from '../../schema.ts';
 
 export const ASYNC =
   'the schema of a topic must be synchronous; do asynchronous checks before sending, or in the handler';
 
-/** By library: what to do about an undeclared property that it keeps, but that a closed object cannot hold. */
+/** For each schema library, the advice in the error about a value with an undeclared property. */
 export const UNDECLARED: Record<string, string> = {
   arktype:
     "declare it, keep undeclared properties with '[string]': 'unknown', or drop them with '+': 'delete'",

@@ -5,7 +5,6 @@ import { noteDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { notJson } from './refusals.ts';
 
-/** A schema or an action. */
 interface Valibot {
   readonly type: string;
   readonly requirement?: unknown;

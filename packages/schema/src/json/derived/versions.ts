@@ -1,6 +1,6 @@
 /**
- * Compares the versions of a subject. A schema that was derived from a definition is judged by what
- * that definition reads. Two hand-written schemas are judged by JSON Schema's rules alone.
+ * Compares the versions of a subject. A schema generated from zod, Valibot or ArkType is judged by
+ * how that library parses. Two hand-written schemas are judged by JSON Schema's rules alone.
  */
 import { exactJsonText } from '../../exact-json.ts';
 import { SchemaError } from '../../schema.ts';
@@ -16,7 +16,7 @@ import { notesOf } from './notes.ts';
 
 export const isDerived = (text: string): boolean => text.includes('relevo:library=');
 
-/** Why `reader` cannot read all that `writer` can write. With `drops`, a definition may leave properties unread. */
+/** Lists why `reader` cannot read all that `writer` can write. `drops` lets it strip unknown properties. */
 export function compareVersions(reader: Node, writer: Node, drops = true): Finding[] {
   const library = libraryOf(reader);
   const unnoted = [reader, writer].filter((root) => libraryOf(root) === undefined);
@@ -32,8 +32,9 @@ export function compareVersions(reader: Node, writer: Node, drops = true): Findi
 }
 
 /**
- * Finds the version that has the definition from which `text` was derived, although with other
- * descriptions, or from another version of the library or of the SDK. Give the latest version first.
+ * Finds the registered version that was generated from the same zod, Valibot or ArkType schema as
+ * `text`, ignoring descriptions and library or SDK versions. `versions` must be sorted newest
+ * first.
  */
 export function versionOfDefinition<Version extends { readonly text: string }>(
   text: string,

@@ -1,4 +1,4 @@
-/** The parts of an ArkType definition. */
+/** Exposes the structure of an ArkType schema as library-independent `Part` objects. */
 import { INVALID, Part, cachedParts } from './part.ts';
 import type { Shape, Step } from './part.ts';
 
@@ -46,7 +46,7 @@ function shapeOf(node: ArkNode): Shape {
   const { structure } = node;
   if (structure === undefined) return { kind: 'leaf' };
   if (!structure.sequence?.postfix) return containerOf(structure);
-  // The places of a tuple's last items depend on its length.
+  // In a tuple like [...string[], number], an index's type depends on the array's length.
   const sized = (length: number): Part =>
     new Part({
       run: (value) => arkPart(node).run(value),

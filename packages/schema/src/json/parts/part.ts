@@ -1,6 +1,7 @@
 /**
- * The structure of a definition, in the same terms for every library. Standard Schema can only run a whole definition, so it
- * does not tell which default a transform was given, or which field a transform has changed.
+ * A `Part` is a subschema of zod, Valibot or ArkType behind a common interface. It is needed
+ * because Standard Schema can only parse a whole value, which does not show what each default or
+ * transform did.
  */
 import { setOwn } from '../../exact-json.ts';
 import { PayloadError } from '../../schema.ts';
@@ -23,7 +24,7 @@ export type Shape =
 /** An object, record, array or tuple. */
 interface Container {
   readonly kind: 'container';
-  /** The members that the library also runs when they are absent. */
+  /** The property names or indexes whose schemas run even if the value lacks them, so that defaults apply. */
   readonly declared: Path;
   readonly at: (step: Step) => Part | undefined;
 }
@@ -40,7 +41,7 @@ interface Wrapper {
   readonly isOutput?: boolean;
 }
 
-/** The result of a part that does not accept a value. */
+/** What `Part.run` returns for a value that the subschema rejects. */
 export const INVALID: unique symbol = Symbol('invalid');
 
 interface PartOptions {
@@ -68,7 +69,7 @@ export class Part {
     return attempt(this.#options.run, value);
   }
 
-  /** Finds JSON that this part reads as `output`: the output itself, what a codec makes of it, or its text. */
+  /** Finds JSON that parses to `output`, or `INVALID`. Tries `output`, a codec's encoding of it, and its JSON form. */
   inputFor(output: unknown): unknown {
     for (const convert of [() => output, this.#options.reverse, asJson]) {
       const input = convert && attempt(convert, output);
@@ -78,7 +79,7 @@ export class Part {
   }
 }
 
-/** Keeps one part for each node of a library. */
+/** Returns a memoized function that wraps a schema library's internal node in a `Part`. */
 export function cachedParts<Node extends object>(
   describe: (node: Node) => PartOptions,
 ): (node: Node) => Part {

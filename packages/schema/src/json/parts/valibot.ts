@@ -1,4 +1,4 @@
-/** The parts of a Valibot definition. */
+/** Exposes the structure of a Valibot schema as library-independent `Part` objects. */
 import type { StandardSchema } from '../standard-schema.ts';
 import { INVALID, Part, cachedParts } from './part.ts';
 import type { Shape, Step } from './part.ts';
@@ -31,7 +31,7 @@ const INTERCEPTED: Record<string, readonly unknown[]> = {
 };
 const MAY_BE_ABSENT = ['optional', 'exact_optional', 'nullish'];
 
-/** Recovers the schema that `toStandardJsonSchema` hides: the converter visits it last, then its leading actions. */
+/** `toStandardJsonSchema` hides the Valibot schema, so this captures it through the JSON Schema converter's hooks. */
 export function valibotPart({ '~standard': standard }: StandardSchema): Part {
   let items: ValibotNode[] = [];
   const onSchema = (seen: { valibotSchema: ValibotNode }): void => {

@@ -1,4 +1,4 @@
-/** The parts of a zod definition, from the `_zod.def` that zod documents for libraries. */
+/** Exposes the structure of a zod schema as `Part` objects, using the documented `_zod.def`. */
 import { INVALID, Part, cachedParts, memberOf } from './part.ts';
 import type { Shape } from './part.ts';
 
