@@ -33,7 +33,7 @@ import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { sequenceAfter } from '@relevo/record/batch-header';
 
 export const PRODUCER_EPOCH_MAX = 32_767;
-/** The most sequence restarts in a row. If the leader keeps refusing the sequence, further ones do not help. */
+/** How many times in a row the producer may bump its epoch and resend a batch with sequence number 0. */
 const RESTARTS_MAX = 10;
 
 export interface ProducerIdentity {
@@ -79,7 +79,10 @@ export interface PartitionProducerOptions<Batch> {
    * saying which record is invalid, it is split, so that the other senders' records still succeed.
    */
   readonly isShared?: (batch: Batch) => boolean;
-  /** Takes invalid records out of a batch that also has valid ones. Without it, and in a transaction, the batch fails whole. */
+  /**
+   * Removes the records that the leader found invalid from a batch, so that the valid ones can be
+   * resent. If this callback is missing, or the batch is transactional, the whole batch fails.
+   */
   readonly reduce?: (batch: Batch, errors: readonly RecordError[], isInDoubt: boolean) => void;
 }
 
@@ -101,7 +104,7 @@ export interface Attempt<Batch, Answer> {
   readonly numbers: BatchNumbers | undefined;
   /** An earlier attempt may be in the log. */
   readonly wasInDoubt: boolean;
-  /** The answer, while earlier batches are unanswered. */
+  /** The leader's response. It is stored here until the responses to all earlier batches have arrived. */
   answer: Answer | undefined;
 }
 
@@ -162,7 +165,7 @@ export class PartitionProducer<
     return this.#spentId;
   }
 
-  /** Sets the producer id and its first epoch. Later epochs need no permission (KIP-360). */
+  /** Sets the producer id and its first epoch. This class bumps the epoch without asking a broker (KIP-360). */
   identify(identity: ProducerIdentity, nextSequence = 0): void {
     this.#identity = identity;
     this.#nextSequence = nextSequence;
@@ -208,7 +211,7 @@ export class PartitionProducer<
     }
   }
 
-  /** An attempt will not be answered. Returns false if it does not matter any more. */
+  /** Requeues all in-flight batches after a request got no response. Returns false if that request was obsolete. */
   broken(attempt: Attempt<Batch, Answer>): boolean {
     if (attempt.pending.attempt !== attempt) return false;
     this.sendAgain();
@@ -225,8 +228,9 @@ export class PartitionProducer<
   giveUp(pending: Pending<Batch, Answer>): void {
     this.#remove(pending);
     if (this.#options.isTransactional === true) return;
-    // Dropping this batch may leave a sequence gap, which needs a new epoch. If a later batch has
-    // been sent, the leader's response to that one shows whether there is a gap.
+    // If the dropped batch was not written, it leaves a gap in the sequence numbers, and we need a
+    // new producer epoch. If a later batch was sent, the leader's response to it will reveal such a
+    // gap. Otherwise nothing will, so start the new epoch now.
     const isLast = this.#queue[0]?.numbers === undefined;
     if (pending.numbers !== undefined && isLast) this.#restart(false);
   }
@@ -282,7 +286,7 @@ export class PartitionProducer<
     return 'restart';
   }
 
-  /** The last attempt of the oldest batch wrote nothing, and an earlier one may have (`isInDoubt`). */
+  /** Handles the leader's rejection of the oldest batch. `isInDoubt` is true if an earlier send may have written it. */
   #nothingWritten(isInDoubt: boolean): void {
     this.#at(0).isInDoubt = isInDoubt;
     if (isInDoubt || this.#at(0).numbers === undefined) return;
@@ -350,7 +354,8 @@ export class PartitionProducer<
       return false;
     }
     if (pending.numbers === undefined) {
-      // Without idempotence, the other in-flight batches still get written. Resend only this one.
+      // The batches have no sequence numbers (no idempotence), so the leader accepts the later ones
+      // although it has rejected this one. Resend only this batch.
       this.#remove(pending);
       this.#queue.splice(this.#inFlight, 0, pending);
     } else {
@@ -361,7 +366,11 @@ export class PartitionProducer<
     return true;
   }
 
-  /** Starts a new epoch after the oldest batch has left a sequence gap. No later batch can be in the log. */
+  /**
+   * Resends all batches in a new producer epoch, because dropping records of the oldest batch has
+   * left a gap in the sequence numbers. That cannot duplicate them: the leader rejects batches
+   * after a gap.
+   */
   #restartAfterGap(): void {
     this.sendAgain();
     for (const later of this.#queue.slice(1)) later.isInDoubt = false;

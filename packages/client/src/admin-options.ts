@@ -36,11 +36,11 @@ export interface NewTopic extends AdminCallOptions {
   readonly replicationFactor?: number;
   /** Settings by Kafka's names, for example `retention.ms`. */
   readonly config?: TopicConfig;
-  /** Broker ids for each partition, preferred leader first. Replaces the two counts. */
+  /** The broker ids of each partition, preferred leader first. Replaces `partitions` and `replicationFactor`. */
   readonly assignment?: readonly (readonly number[])[];
   /** Only validate, do not create the topic. */
   readonly validateOnly?: boolean;
-  /** If the topic exists, leave it as it is and return what it is. Default: fail with TOPIC_ALREADY_EXISTS. */
+  /** If the topic already exists, succeed without changing it. Default: fail with TOPIC_ALREADY_EXISTS. */
   readonly ifNotExists?: boolean;
   /**
    * Called for each setting that is accepted but has no effect, and if a broker has more replicas than Relevo is tested with.
@@ -70,14 +70,14 @@ export interface OffsetsQuery extends AdminCallOptions {
 
 export interface RecordsDeletion extends AdminCallOptions {
   readonly topic: string;
-  /** Default: all. */
+  /** The partitions to delete records from. Default: all. */
   readonly partitions?: readonly number[];
   /** Records below this offset are deleted; `latest`: all that exist when the call arrives. */
   readonly before: 'latest' | number;
 }
 
 export interface ElectionRequest extends AdminCallOptions {
-  /** Default: all. */
+  /** The topic whose leaders to elect. Default: all topics. */
   readonly topic?: string;
   /** Default: all partitions of the topic. */
   readonly partitions?: readonly number[];
@@ -151,7 +151,7 @@ export function checkCall(
   checkCallValues(options);
 }
 
-/** Validates the options for deleting, restoring or purging a topic. An empty id would match any topic. */
+/** Validates the options of `deleteTopic`, `restoreTopic` and `purgeTopic`. */
 export function checkUndo(
   what: string,
   options: TopicDeletionOptions & TopicRestoreOptions,
@@ -169,7 +169,7 @@ export function checkNewTopic(options: NewTopic): void {
   checkCallValues(options);
   const { topic, partitions = -1, replicationFactor = -1, validateOnly = false } = options;
   checkTopic(topic);
-  // The cluster itself checks the range.
+  // Check only that the numbers fit into the request. The cluster decides which values it allows.
   wholeWithin('partitions', partitions, INT32_MIN, INT32_MAX);
   wholeWithin('replicationFactor', replicationFactor, INT32_MIN, INT32_MAX);
   flag('validateOnly', validateOnly);

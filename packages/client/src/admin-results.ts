@@ -54,7 +54,7 @@ export interface DescribedTopic {
     readonly isDefault: boolean;
     /** `topic`, `broker` (the configuration of the broker that answered) or `default`; empty: not known. */
     readonly source: string;
-    /** Why the setting has no effect; empty: it has one. */
+    /** If the setting has no effect, this says why. Otherwise it is empty. */
     readonly note: string;
   }[];
 }

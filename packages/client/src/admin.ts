@@ -280,7 +280,7 @@ export class Admin {
     checkTopic(topic);
     checkUndo('call of restoreTopic', options, { topicId: true, as: true });
     const { as: newName = topic, topicId: chosen, ...call } = options;
-    // Look up the topic id first, so that a retry after a lost answer succeeds.
+    // Send the topic's id, so that the controller can recognise a retry of a successful restore.
     const kept = chosen === undefined ? await this.listDeletedTopics(call) : [];
     const [only, other] = kept.filter((each) => each.topic === topic);
     const topicId = chosen ?? (only && !other ? only.topicId : '');
@@ -296,7 +296,7 @@ export class Admin {
     );
   }
 
-  /** Erases the deleted topics of this name, but never a live one. Rejects with UNKNOWN_TOPIC_OR_PARTITION if none is kept. */
+  /** Permanently erases the deleted topics of this name. Rejects with UNKNOWN_TOPIC_OR_PARTITION if there are none. */
   async purgeTopic(topic: string, options: TopicPurgeOptions = {}): Promise<void> {
     checkTopic(topic);
     checkUndo('call of purgeTopic', options, { topicId: true });
@@ -495,8 +495,8 @@ export class Admin {
   }
 
   /**
-   * Takes the vote from a controller, until `addVoter` gives it back (KIP-853). If it runs, it goes on as an observer.
-   * Rejects with VOTER_NOT_FOUND if it is not a voter, and with INVALID_REQUEST if no majority would be left.
+   * Removes a controller from the quorum's voters (KIP-853); it continues as an observer. Rejects
+   * with VOTER_NOT_FOUND if it is not a voter, and INVALID_REQUEST if no majority would be left.
    */
   async removeVoter(node: number, options: AdminCallOptions = {}): Promise<void> {
     checkNode(node);
@@ -535,9 +535,8 @@ export class Admin {
   }
 
   /**
-   * Removes a member from its group. Its partitions move to the others at once, so stop it first.
-   * If it still runs, two members can process the same partition until it hears from the
-   * coordinator, or its lease ends. Then it joins again.
+   * Removes a member from its group, and reassigns its partitions at once. Stop the member first:
+   * otherwise it keeps processing them alongside their new owners, until it notices and rejoins.
    */
   async removeGroupMember(options: MemberRemoval): Promise<void> {
     checkRemoval(options);
@@ -567,9 +566,9 @@ export class Admin {
   }
 
   /**
-   * Deletes the oldest records of a topic. Resolves when neither a crash nor a failover can bring them back. Rejects with
-   * OFFSET_OUT_OF_RANGE if a partition does not reach that far, and POLICY_VIOLATION if the topic is only compacted.
-   * Partitions that come first may have lost their records then.
+   * Deletes the oldest records of a topic, and resolves when that is durable. Rejects with
+   * OFFSET_OUT_OF_RANGE if `before` is beyond a partition's end, and POLICY_VIOLATION if the topic
+   * is only compacted. After a rejection, records of other partitions may already be deleted.
    */
   async deleteRecords(options: RecordsDeletion): Promise<readonly DeletedRecords[]> {
     checkRecordsDeletion(options);

@@ -28,7 +28,7 @@ export interface AnyBrokerCall {
   /** Describes the call in errors: `creating topic "orders"`. */
   readonly what: string;
   readonly timeoutMs: number;
-  /** Default: 2,000. */
+  /** The timeout of one attempt, after which the next broker is tried. Default: 2,000. */
   readonly attemptMs?: number;
   readonly signal?: AbortSignal | undefined;
   /**
@@ -36,7 +36,7 @@ export interface AnyBrokerCall {
    * deletion. It is retried only briefly, even if its code is retriable.
    */
   readonly doneBefore?: ErrorCode;
-  /** Try other addresses before this one. */
+  /** A broker address to use only if there is no other. */
   readonly avoid?: string | undefined;
 }
 
@@ -97,7 +97,7 @@ export class AnyBroker {
     }
   }
 
-  /** Like `call`, but also returns how the answer was reached; rejects with a CallFailure. */
+  /** Like `call`, but its result, or its CallFailure, also says whether an earlier attempt may have taken effect. */
   async attempt<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
@@ -107,7 +107,7 @@ export class AnyBroker {
     const startMs = clock.monotonicMs();
     const deadline = startMs + options.timeoutMs;
     let retriedBlindly = false;
-    /** The last error to report. A timeout caused by the overall deadline does not replace it. */
+    /** The error to report on giving up: the last one, ignoring an attempt that the overall deadline cut short. */
     let reason: unknown;
     let timeouts = 0;
     for (let attempt = 0; ; attempt++) {
@@ -166,7 +166,7 @@ export class AnyBroker {
   }
 }
 
-/** One attempt may take minutes, so the signal must also end the wait for a request that is on its way. */
+/** Waits for `call`, but rejects as soon as the signal is aborted, because one request can take minutes. */
 function unlessAborted<Response>(
   call: Promise<Response>,
   { what, signal }: AnyBrokerCall,

@@ -22,17 +22,17 @@ export type RemoteOnlyRecords = wire.RemoteOnlyRecords;
 export type TopicPoints = wire.TopicPointsResponse;
 
 export interface PointCreationOptions extends AdminCallOptions {
-  /** Create the point even if partitions have no working leader; `stalePartitions` names them. Default: false. */
+  /** Succeed even if some partitions have no leader; the result lists them in `stalePartitions`. Default: false. */
   readonly allowPartial?: boolean;
 }
 
 export interface ArchiveResetOptions extends AdminCallOptions {
-  /** Give up the records that `planReset` lists. Without it, they make the reset fail. Default: false. */
+  /** Reset even if records are lost that exist only in the object store (see `planReset`). Default: false. */
   readonly acceptLoss?: boolean;
 }
 
 export interface FolderReleaseOptions extends AdminCallOptions {
-  /** Delete nothing, and only report what deleting the cluster's backups would put at risk. Default: false. */
+  /** A dry run: report the risks of deleting the cluster's backups, but delete nothing. Default: false. */
   readonly validateOnly?: boolean;
 }
 
@@ -49,7 +49,7 @@ export interface PointCheck {
 }
 
 export interface PointCheckOptions extends AdminCallOptions {
-  /** Called after each step, with the sums so far. */
+  /** Called repeatedly during the verification, with the totals so far. */
   readonly onProgress?: (check: PointCheck) => void;
 }
 
@@ -57,7 +57,7 @@ export interface RestoreProgress {
   readonly partitions: number;
   /** The number of partitions that are still being restored, and do not serve clients yet. */
   readonly restoringPartitions: number;
-  /** What fails in the archive at the moment. The cluster keeps trying. */
+  /** The current errors of backups and tiered storage. The cluster keeps retrying. */
   readonly problems: readonly string[];
 }
 
@@ -88,8 +88,9 @@ export interface RestoredCluster extends wire.RestoreClusterResponse {
 const WORK_MS = 30 * 60_000;
 
 /**
- * A `point` is an id, or `latest`. `timeoutMs` limits each step of a call; except for `status`, its default is 30 minutes.
- * Calls reject with ARCHIVE_UNAVAILABLE if the store fails. Without a store, all but `status` and `topicPoints` reject with
+ * A `point` argument is the id of a restore point, or `latest`. `timeoutMs` limits each request of
+ * a call (default: 30 minutes, except for `status`). Calls reject with ARCHIVE_UNAVAILABLE if the
+ * object store fails. If none is set up, all but `status` and `topicPoints` reject with
  * INVALID_CONFIG.
  */
 export class BackupsAdmin {
@@ -102,7 +103,7 @@ export class BackupsAdmin {
     this.#ports = ports;
   }
 
-  /** The last point, what fails, and the bytes of each topic. `store` is empty if the cluster has none. */
+  /** Returns the latest restore point, current errors and each topic's size. `store` is empty if none is set up. */
   async status(options: AdminCallOptions = {}): Promise<ArchiveStatus> {
     checkCall('call of backups.status', options);
     return this.#calls
@@ -110,7 +111,7 @@ export class BackupsAdmin {
       .catch(explainNoBackups);
   }
 
-  /** The points of all clusters in the store, oldest first. */
+  /** Lists the restore points of all clusters that use the object store, oldest first. */
   async list(options: AdminCallOptions = {}): Promise<ListedPoints> {
     checkCall('call of backups.list', options);
     return this.#call(methods.listPoints, {}, 'listing the restore points', options);
@@ -146,7 +147,10 @@ export class BackupsAdmin {
     return check;
   }
 
-  /** Brings everything of a point into this cluster, which must have no topics. Older records stay in the store, and are read from there. */
+  /**
+   * Restores a whole restore point into this cluster, which must have no topics. Older records are
+   * not downloaded: brokers read them from the object store on demand.
+   */
   async restoreCluster(
     point: string,
     options: ClusterRestoreOptions = {},
@@ -154,7 +158,8 @@ export class BackupsAdmin {
     checkRestore('restoreCluster', point, options, { validateOnly: true });
     const validateOnly = flag('validateOnly', options.validateOnly ?? false);
     const what = 'restoring the cluster';
-    // Resolve `latest` to an id first: only a request with an id is safe to retry.
+    // Find the id of the latest restore point with a dry run. Only a restore by id is safe to
+    // retry.
     if (point === 'latest' && !validateOnly) {
       const plan = await this.restoreCluster(point, { ...options, validateOnly: true });
       return this.restoreCluster(plan.point.id, options);
@@ -166,8 +171,8 @@ export class BackupsAdmin {
   }
 
   /**
-   * Creates a topic with the records and settings that `topic` had at a point of this cluster, but without committed offsets.
-   * Rejects with TOPIC_ALREADY_EXISTS if the name is taken.
+   * Creates a topic with the records and settings that `topic` had at one of this cluster's restore
+   * points, but without committed offsets. Rejects with TOPIC_ALREADY_EXISTS if the name is taken.
    */
   async restoreTopic(point: string, options: PointTopicOptions): Promise<RestoredPointTopic> {
     checkRestore('restoreTopic', point, options, { topic: true, as: true });
@@ -182,7 +187,7 @@ export class BackupsAdmin {
     return restored;
   }
 
-  /** The points of this cluster that still hold a purged topic of this name. */
+  /** Lists this cluster's restore points that still contain a purged (permanently deleted) topic of this name. */
   async topicPoints(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
     checkTopic(topic);
     checkCall('call of backups.topicPoints', options);
@@ -190,7 +195,7 @@ export class BackupsAdmin {
     return this.#call(methods.listTopicPoints, { topic }, what, options);
   }
 
-  /** Erases the purged topics of this name from this cluster's restore points. `warnings` says what stays. */
+  /** Removes purged topics of this name from this cluster's backups. The result warns of data that remains. */
   async eraseTopic(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
     checkTopic(topic);
     checkCall('call of backups.eraseTopic', options);
@@ -198,7 +203,10 @@ export class BackupsAdmin {
     return this.#call(methods.eraseTopic, { topic }, what, options);
   }
 
-  /** For a store that was lost or replaced: forgets all points, and uploads everything again. Deletes no object. */
+  /**
+   * Starts over after the object store was lost or replaced: forgets all restore points, and
+   * uploads everything again. It deletes nothing from the store.
+   */
   async reset(
     options: AdminCallOptions | ArchiveResetOptions = {},
   ): Promise<{ readonly generation: string }> {
@@ -207,7 +215,7 @@ export class BackupsAdmin {
     return this.#call(methods.resetArchive, { acceptLoss }, 'resetting the archive', options);
   }
 
-  /** The records that are only in the store, and that `reset` would give up. */
+  /** Lists the records that `reset` would lose, because they exist only in the object store. */
   async planReset(options: AdminCallOptions = {}): Promise<readonly RemoteOnlyRecords[]> {
     checkCall('call of backups.planReset', options);
     return (await this.#call(methods.planReset, {}, 'planning the reset', options)).losses;

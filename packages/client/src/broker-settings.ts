@@ -8,7 +8,7 @@ import { RelevoError, callError } from './errors.ts';
 import { flag, list, text } from './options.ts';
 
 export interface BrokerSettingsQuery extends AdminCallOptions {
-  /** The broker to describe. Default: the cluster-wide values, with `file` taken from any broker. */
+  /** The broker to describe. Default: the whole cluster, with the configuration file of an arbitrary broker. */
   readonly broker?: number | undefined;
   /** Default: all. */
   readonly names?: readonly string[];
@@ -19,7 +19,7 @@ export interface BrokerSettingsChange extends AdminCallOptions {
   readonly broker?: number | undefined;
   /** Values as in a configuration file: `{ 'log.retention.ms': '3d' }`. */
   readonly set?: Readonly<Record<string, string | number | boolean>>;
-  /** Settings whose values are removed, so that the next source counts. */
+  /** Settings to remove. Each falls back to the cluster-wide value, the configuration file or its default. */
   readonly unset?: readonly string[];
   /** Only validate, do not change anything. */
   readonly validateOnly?: boolean;
@@ -31,7 +31,7 @@ export interface BrokerSetting {
   readonly value: string;
   /** Where the value comes from: `broker`, `cluster`, `file` (also the environment and flags) or `default`. */
   readonly source: string;
-  /** How it can be changed: `broker` (for one broker or the cluster), `cluster` or `restart`. */
+  /** How the setting can be changed: `broker` (per broker or cluster-wide), `cluster` (cluster-wide) or `restart`. */
   readonly scope: string;
   readonly meaning: string;
   /** The value from each source that sets one, in order of precedence. The first is in effect. */

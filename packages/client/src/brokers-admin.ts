@@ -11,7 +11,7 @@ import { poll } from './waiting.ts';
 
 export interface StopCheck {
   readonly canStop: boolean;
-  /** What would become unavailable; at most 20. */
+  /** Up to 20 messages that say what would become unavailable if the broker stopped. */
   readonly reasons: readonly string[];
 }
 
@@ -47,7 +47,10 @@ export class BrokersAdmin {
     await this.#calls.call(BalancerService.degradeBroker, request, what, options);
   }
 
-  /** Ends a degradation, whoever began it. The controller degrades a broker again if it is still slow. */
+  /**
+   * Lets a degraded broker lead partitions and join ISRs again, whether `degrade` or the controller
+   * had excluded it. If the broker is still slow, the controller degrades it again.
+   */
   async endDegradation(broker: number, options: AdminCallOptions = {}): Promise<void> {
     checkCall('call of brokers.endDegradation', options);
     const what = `ending the degradation of broker ${checkBroker(broker)}`;
@@ -57,8 +60,7 @@ export class BrokersAdmin {
 
   /**
    * Starts to move all replicas off a live or dead broker, which then leaves the quorum and the
-   * cluster. Safe to repeat. If that is impossible, it rejects and changes nothing. See
-   * `waitUntilRemoved`.
+   * cluster; see `waitUntilRemoved`. Safe to repeat. A rejected decommission changes nothing.
    */
   async decommission(broker: number, options: DecommissionOptions = {}): Promise<MovePlan> {
     checkCall('call of brokers.decommission', options, { force: true });
@@ -79,7 +81,7 @@ export class BrokersAdmin {
     return this.#calls.call(BalancerService.planDecommission, request, what, options);
   }
 
-  /** Keeps a broker that is being decommissioned. */
+  /** Cancels a running decommission, so that the broker stays in the cluster. */
   async cancelDecommission(broker: number, options: AdminCallOptions = {}): Promise<void> {
     checkCall('call of brokers.cancelDecommission', options);
     const what = `cancelling the decommission of broker ${checkBroker(broker)}`;

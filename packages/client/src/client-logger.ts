@@ -7,7 +7,7 @@ export interface ClientLogger {
   info(event: string, fields?: LogFields): void;
   warn(event: string, fields?: LogFields): void;
   error(event: string, fields?: LogFields): void;
-  /** A logger may have this method, but the SDK never calls it. */
+  /** Optional, for loggers that can create child loggers. The SDK never calls it. */
   child?(fields: LogFields): unknown;
 }
 

@@ -5,12 +5,11 @@ export interface CloseDeadline {
   /** Fires at the deadline. After that, closing must not wait for anything. */
   readonly passed: AbortSignal;
   /**
-   * How long consumers and workers wait for running handlers, at most until `near` fires. It is
-   * unset for `close()` without options, because a handler that awaits that call would wait for
-   * itself.
+   * How long closing waits for running handlers. It is undefined if `Relevo.close()` was called
+   * without options: the caller may then be a handler, and waiting for it would deadlock.
    */
   handlersMs?: number;
 }
 
-/** How long a reader that is closed waits for its handlers by default. */
+/** The default time that closing a consumer or worker waits for its running handlers. */
 export const CLOSE_TIMEOUT_MS = 30_000;

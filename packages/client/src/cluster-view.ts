@@ -88,7 +88,7 @@ export class ClusterView {
   readonly #byId = new Map<string, MutableTopic>();
   clusterId = '';
   controllerId: BrokerId = brokerId(-1);
-  /** The highest version received from any broker. */
+  /** The highest metadata version received from any broker. */
   version = 0;
 
   brokers(): readonly KnownBroker[] {
@@ -152,7 +152,7 @@ export class ClusterView {
 
   /** Applies an answer to GetMetadata. `full`: all topics were requested. */
   applyMetadata(metadata: ClusterMetadata, full: boolean): ViewChange {
-    // A broker of an older version answers even if it belongs to another cluster.
+    // Ignore metadata from another cluster. Brokers of older releases do not check our cluster id.
     if (this.clusterId !== '' && ![this.clusterId, ''].includes(metadata.clusterId))
       return NO_CHANGE;
     const known = metadata.topics.filter(({ error, topicId }) => error === 0 && topicId !== '');

@@ -71,7 +71,7 @@ export class StatusKeeper {
     return () => listeners.delete(listener);
   }
 
-  /** The watched broker has sent a message. */
+  /** Marks the client as connected, because a message has arrived on its metadata stream. */
   heard(address: string): void {
     const { clock, logger } = this.#deps.ports;
     this.#timer?.cancel();
@@ -83,7 +83,7 @@ export class StatusKeeper {
     this.#change(CONNECTED);
   }
 
-  /** The watch has ended, and the client looks for another broker. */
+  /** Starts the timer for reporting the client as disconnected. Call it when the metadata stream has ended. */
   searching(): void {
     if (this.#status.state === 'disconnected' || this.#timer !== undefined) return;
     this.#answers = this.#deps.connections.answers;

@@ -1,8 +1,8 @@
 /**
  * One channel per broker address, shared by the whole client.
  *
- * The client's inner timeouts are short, so that it soon leaves a broker that hangs. On a slow link
- * they grow by the time that a new connection was seen to take.
+ * The client's internal timeouts are short, so that it quickly switches away from a hanging broker.
+ * On a slow network, they are extended by the measured time to open a connection.
  */
 import type { Channel } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
@@ -14,17 +14,17 @@ import { SeenStarts } from './seen-starts.ts';
 const FAST_MS = 250;
 /** The round trips of a new connection until its first answer: TCP, TLS 1.2, HTTP/2, SCRAM and the call. */
 const CONNECT_ROUND_TRIPS = 7;
-/** While disconnected, these calls omit the expected cluster id, so a new cluster at the address can answer. */
+/** The calls that reconnect a disconnected client. They omit the cluster id, in case the cluster was replaced. */
 const SEARCH_PATHS = new Set([MetadataService.watchMetadata.path, LoginService.authenticate.path]);
 
 export class Connections {
-  /** How often a broker has answered a producer, a consumer or a call. */
+  /** The number of responses that this client has received from brokers. */
   answers = 0;
   /** Called whenever a partition leader answers a produce or fetch request. */
   onLeaderAnswer: ((address: string) => void) | undefined;
   /** The client's cluster, once it is known. Brokers of other clusters refuse its calls. */
   clusterId: string | undefined;
-  /** Returns the `nodeName` of the broker that should be at an address, or undefined if any broker will do. */
+  /** Returns the name of the broker expected at an address, or undefined if any broker may answer there. */
   nodeAt: ((address: string) => string | undefined) | undefined;
   readonly seenStarts: SeenStarts = new SeenStarts();
   /** How long one attempt to connect may take. */
@@ -67,7 +67,7 @@ export class Connections {
     this.onLeaderAnswer?.(address);
   }
 
-  /** A quick answer shows that the link is not slow, or not any more. */
+  /** Reports a call's round-trip time. A short one reduces the extra time that timeouts allow for a slow network. */
   answeredIn(tookMs: number): void {
     this.#slowMs = Math.min(this.#slowMs, CONNECT_ROUND_TRIPS * tookMs);
   }

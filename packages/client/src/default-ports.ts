@@ -1,4 +1,4 @@
-/** The real ports for Node.js, used by `Relevo.connect`. */
+/** The Node.js implementations of the client's network, clock and other I/O, used by `Relevo.connect`. */
 import { createSecureContext } from 'node:tls';
 import type { ConnectionOptions, SecureContext } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';

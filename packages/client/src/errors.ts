@@ -120,7 +120,7 @@ export function isRetriable(error: unknown): boolean {
   );
 }
 
-/** The broker has refused the login of a call, before it read any of its messages. */
+/** Whether a call failed to authenticate, in which case the broker has not processed any of its messages. */
 export const isLoginRefusal = (error: RpcError | undefined): boolean =>
   error?.status === 'UNAUTHENTICATED' || error?.code === 'ILLEGAL_SASL_STATE';
 

@@ -26,14 +26,14 @@ export interface ClientMetrics {
   readonly bytesFetched: number;
   /** Offsets that were no longer in the log when a consumer got to them, see `onGap`. */
   readonly offsetsSkipped: number;
-  /** Records that wait for a loop or a handler, also behind open transactions. Partitions whose lag is not known are missing. */
+  /** The number of records that consumers have yet to process, for each partition where it is known. */
   readonly lag: readonly (TopicPartition & { readonly records: number })[];
 }
 
 export interface AcknowledgementTimes {
   readonly count: number;
   readonly sumMs: number;
-  /** Batches that took at most `upToMs`, including those of the entries before. */
+  /** A cumulative histogram: `count` is the number of batches that were acknowledged within `upToMs`. */
   readonly buckets: readonly { readonly upToMs: number; readonly count: number }[];
 }
 

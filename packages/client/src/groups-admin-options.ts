@@ -31,7 +31,7 @@ export interface OffsetReset extends AdminCallOptions {
   readonly to: ResetPosition;
   /** Default: all partitions for which the group has a committed offset. */
   readonly topics?: readonly TopicPartitions[];
-  /** Default: false, which changes nothing: the result says what would be. */
+  /** Whether to change the offsets. Default: false, a dry run that only returns the new offsets. */
   readonly execute?: boolean;
 }
 

@@ -48,13 +48,13 @@ export interface DescribedMember {
   readonly memberEpoch: number;
   readonly topics: readonly string[];
   readonly topicPattern: string | undefined;
-  /** The partitions that it has, and those that it should have. */
+  /** The partitions that the member owns now. `target` has those that it will own after the rebalance. */
   readonly owned: readonly TopicPartition[];
   readonly target: readonly TopicPartition[];
   readonly joinedMs: number;
   /** Time since its last heartbeat, ms. */
   readonly silentMs: number;
-  /** Its connection has ended: it is removed soon, unless it returns. */
+  /** Whether the member has lost its connection. Unless it reconnects, it is soon removed from the group. */
   readonly isDisconnected: boolean;
 }
 
@@ -70,7 +70,7 @@ export interface DescribedGroupPartition extends TopicPartition {
   readonly lag: number | undefined;
   /** The age of the first unread record, ms. */
   readonly lagMs: number | undefined;
-  /** Set if only an upper bound of the unread records is known: nothing was committed, or some offsets may hold no record. */
+  /** An upper bound for the lag. Set if the exact lag is unknown: nothing is committed, or the offsets have gaps. */
   readonly maxLag?: number | undefined;
   /** The open transaction that members with `read_committed` cannot get past. */
   readonly blockedBy?: BlockingTransaction | undefined;
@@ -79,12 +79,12 @@ export interface DescribedGroupPartition extends TopicPartition {
   readonly assignedMs: number;
   /** Why the partition was assigned to its current owner. */
   readonly reason: string;
-  /** The group does not get past this record, although the member that has the partition is alive. */
+  /** Set if the group is stuck at one record of this partition, although the partition's owner is alive. */
   readonly stall: GroupStall | undefined;
 }
 
 export interface BlockingTransaction {
-  /** Undefined: no coordinator names it, or you may not describe it. */
+  /** Undefined if no coordinator knows the transaction, or you are not authorized to describe it. */
   readonly transactionalId: string | undefined;
   readonly producerId: number;
   /** The offset and the time at which the transaction began in this partition. */
@@ -109,7 +109,7 @@ export interface Rebalance {
   readonly waits: readonly {
     /** The member that gave up partitions. */
     readonly memberId: string;
-    /** The member that waited for the partitions. */
+    /** The new owner of the partitions, which had to wait until `memberId` gave them up. */
     readonly forMemberId: string;
     readonly ms: number;
   }[];
@@ -119,7 +119,7 @@ export interface DescribedGroup extends Omit<ListedGroup, 'members'> {
   readonly epoch: number;
   readonly assignor: string;
   readonly members: readonly DescribedMember[];
-  /** The partitions of its topics that have an owner, a committed offset or records. */
+  /** The partitions of the group's topics, except empty ones that have neither an owner nor a committed offset. */
   readonly partitions: readonly DescribedGroupPartition[];
   /** The most recent rebalances, newest first. */
   readonly rebalances: readonly Rebalance[];
@@ -191,12 +191,12 @@ export class GroupsAdmin {
     const { to, execute = false } = reset;
     if (!execute || typeof to !== 'object' || !('shiftBy' in to))
       return this.#reset(reset, options);
-    // If an answer is lost, the call is repeated. That must not shift the offsets twice.
+    // Turn `shiftBy` into absolute offsets with a dry run, so that a retry cannot shift them twice.
     const planned = await this.#reset({ ...reset, execute: false }, options);
     const offsets = planned.flatMap(({ topic, partition, after }) =>
       after === undefined ? [] : [{ topic, partition, offset: after }],
     );
-    // With no offsets, only a queue skips the call: a consumer group must fail if it has members.
+    // For a consumer group, send even an empty reset, so that it fails if the group has members.
     if (offsets.length === 0 && this.#methods !== GroupAdminService) return planned;
     const { group } = reset;
     const done = await this.#reset({ group, to: { offsets }, execute }, options);

@@ -23,7 +23,7 @@ export interface LogSize {
    * of the partition knows; 0 in other logs.
    */
   readonly keptBytes: number;
-  /** The group that is furthest behind. Undefined: nothing is kept, or the leader does not know the group yet. */
+  /** The slowest of the groups whose unread records hold back retention. Undefined if none does, or it is unknown. */
   readonly keptFor: string | undefined;
 }
 

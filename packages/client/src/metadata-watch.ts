@@ -21,7 +21,7 @@ interface WatchEvents {
 
 export class Watch {
   readonly address: string;
-  /** The last version from this broker. */
+  /** The version of the latest metadata received from this broker. */
   version = 0;
   readonly #ports: ClientPorts;
   readonly #connections: Connections;

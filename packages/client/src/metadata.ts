@@ -40,7 +40,7 @@ import { RollbackCheck } from './rollback-check.ts';
 import { bounded, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 
-/** Refreshes are at least this far apart, and at least `REFRESH_PART` times the duration of the last one. */
+/** The minimum time between two metadata refreshes. After a slow refresh, the client waits longer. */
 const REFRESH_INTERVAL_MS = 100;
 const REFRESH_PART = 4;
 const REFRESH_TIMEOUT_MS = 2_000;
@@ -68,7 +68,7 @@ export interface FirstContact {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Throws if the broker refuses to describe the topic, which says nothing about its existence. */
+/** Throws if the metadata response has TOPIC_AUTHORIZATION_FAILED for the topic. */
 export function checkDescribed(told: TopicMetadata | undefined): void {
   if (told === undefined || errorCodeOf(told.error) !== 'TOPIC_AUTHORIZATION_FAILED') return;
   throw brokerError(`looking up topic "${told.name}"`, told.error, '');
@@ -79,14 +79,14 @@ export class Metadata {
   readonly view: ClusterView = new ClusterView();
   readonly anyBroker: AnyBroker;
   readonly #rollbackCheck: RollbackCheck;
-  /** Why the client has stopped by itself, if it has. */
+  /** The fatal error that has stopped the client, if any. */
   #failure: RelevoError | undefined;
   readonly #failureListeners = new Set<(error: RelevoError) => void>();
   readonly #ports: ClientPorts;
   readonly #connections: Connections;
   readonly #bootstrap: readonly string[];
   readonly #listeners = new Set<ViewListener>();
-  /** Why the last watch of each address ended. */
+  /** For each broker address, why the last metadata stream to it ended. */
   readonly #failures = new Map<string, string>();
   /** The unexpected cluster id that each address has answered with. Cleared when our own cluster answers. */
   readonly #otherClusters = new Map<string, string>();
@@ -95,7 +95,7 @@ export class Metadata {
   /** Whether to fail when every address refuses the first connection. */
   #mustFailFast = false;
   #waitsForBrokers = false;
-  /** Until the first answer, this has advice for each address that serves another protocol. */
+  /** The error message for each bootstrap address that turned out to be a Kafka or HTTP port instead of gRPC. */
   readonly #wrongPorts = new Map<string, string>();
   readonly #portsInCheck = new Set<string>();
   /** The errors before the first answer, by address. An address that is only slow has none. */
@@ -110,7 +110,7 @@ export class Metadata {
   #tries = 0;
   #nextRefreshMs = -Infinity;
   #refreshing = false;
-  /** The metadata version seen at the last refresh, if it was newer than that of the metadata stream. */
+  /** Set if another broker had newer metadata than the one that streams it to us: that newer version. */
   #aheadVersion: number | undefined;
   #closed = false;
 
@@ -157,12 +157,12 @@ export class Metadata {
     if (this.#closed) throw this.#failure ?? closedError('the client');
   }
 
-  /** Throws if the client has stopped by itself. */
+  /** Throws the fatal error that has stopped the client, if there is one. */
   checkNotFailed(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** Calls `listener` if the client stops by itself; returns a function that removes the listener. */
+  /** Calls `listener` if a fatal error stops the client. Returns a function that removes the listener. */
   onFailure(listener: (error: RelevoError) => void): () => void {
     this.#failureListeners.add(listener);
     return () => this.#failureListeners.delete(listener);
@@ -189,7 +189,7 @@ export class Metadata {
     return partition.leader < 0 ? undefined : this.view.addressOf(partition.leader);
   }
 
-  /** Applies the current leader from an error. Returns whether it is news. */
+  /** Updates a partition's leader from the hint in a broker's error response. Returns whether anything changed. */
   applyHint(topicId: string, partition: number, hint: CurrentLeader | undefined): boolean {
     if (hint === undefined) return false;
     const change = this.view.applyHint(topicId, partition, hint);
@@ -246,7 +246,7 @@ export class Metadata {
       this.#publish(this.view.applyMetadata(metadata, false));
       const found = this.view.topic(name);
       if (found !== undefined) return found;
-      // A broker without contact to the controllers cannot know whether the topic exists.
+      // LEADER_NOT_AVAILABLE means that the broker has no controller, so the topic may still exist.
       const told = metadata.topics.find((topic) => topic.name === name);
       checkDescribed(told);
       const isSure = told === undefined || errorCodeOf(told.error) !== 'LEADER_NOT_AVAILABLE';
@@ -327,7 +327,7 @@ export class Metadata {
 
   #nodeAt(address: string): string | undefined {
     const [broker, another] = this.view.brokers().filter((one) => one.address === address);
-    // Behind a proxy, several brokers share an address.
+    // Expect no particular broker if several share this address, as they do behind a proxy.
     if (another !== undefined || (broker === undefined && !this.#otherClusters.has(address)))
       return undefined;
     return nodeName(this.view.clusterId, broker?.id);
@@ -369,7 +369,7 @@ export class Metadata {
       },
       onLate: (reason) => {
         this.#late.set(address, watch);
-        // Keep the previous attempt's error: on a slow link, it says more than "no answer".
+        // Prefer this address's previous error, if any: it is more specific than a timeout.
         this.#onWatchEnd(address, this.#failures.get(address) ?? reason);
       },
       onEnd: (reason, error) => {
@@ -387,7 +387,7 @@ export class Metadata {
     return watch;
   }
 
-  /** Keeps the watch that was answered first, and cancels all others. */
+  /** Keeps this metadata stream, the first to get a response, and cancels those to other brokers. */
   #keepOnly(watch: Watch): void {
     const all = [this.#watch, ...this.#late.values()];
     this.#late.clear();
@@ -408,7 +408,7 @@ export class Metadata {
       }
       const ids = { before: known, now: update.clusterId };
       this.#ports.logger.warn('another cluster has replaced all brokers, continuing with it', ids);
-      // The new cluster's metadata versions start over. The update then deletes the old topics.
+      // Reset the version, or the new cluster's metadata would look older than ours and be ignored.
       this.view.version = 0;
     }
     if (update.clusterId !== '') this.#connections.clusterId = update.clusterId;
@@ -445,7 +445,7 @@ export class Metadata {
     this.#retryTimer = this.#ports.timers.after(waitMs, () => this.#watchNext());
   }
 
-  /** Switches to another broker if the watched one was behind at two refreshes and has not caught up. */
+  /** Moves the metadata stream to another broker if it still lacks a version that the previous refresh saw. */
   #switchIfBehind(version: number): void {
     const watched = this.#watch?.version ?? 0;
     if (this.#aheadVersion !== undefined && watched < this.#aheadVersion) {
@@ -524,7 +524,7 @@ export class Metadata {
 
 /** This text marks the errors of TLS handshakes that a retry cannot fix. */
 const TLS_REFUSED = 'TLS failed';
-/** These errors come before any protocol is spoken. */
+/** Matches errors in opening a connection. They say nothing about which protocol the port serves. */
 const NOT_CONNECTED = new RegExp(`ECONNREFUSED|ENOTFOUND|${TLS_REFUSED}`);
 
 const WRONG_PORT_ADVICE =

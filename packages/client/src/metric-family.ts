@@ -68,7 +68,8 @@ function metricOf<Metrics>(
   sources: Map<Source<Metrics>, Labels>,
 ): object {
   const metric = {
-    // A registry for OpenMetrics changes the name of counters, and expects the new one from `get`.
+    // In OpenMetrics mode, prom-client overwrites `name` for counters, so `get` must read it from
+    // here.
     name,
     help,
     type,

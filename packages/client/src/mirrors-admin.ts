@@ -37,18 +37,19 @@ interface Deps {
 }
 
 const methods = wire.MirrorsService;
-/** A broker may take two minutes to examine a source. */
+/** The default timeout for changing a mirror. A broker may take two minutes to inspect the source cluster. */
 const WORK_MS = 150_000;
 /** How long calls wait out transient problems: enough to notice a dead broker, and to elect new leaders. */
 const PASSING_MS = 15_000;
 const VERIFY_ATTEMPTS_MAX = 5;
-/** A verification is retried after this much silence. A broker reports every second once the source has answered. */
+/** `verify` starts over if the broker sends no progress report for this long. Normally one arrives every second. */
 const VERIFY_SILENCE_MS = 60_000;
 
 /**
- * `timeoutMs` limits each step of a call. Changes get 150 s by default; `verify` and the wait for a promotion have no limit.
- * Calls reject with MIRROR_NOT_FOUND, with MIRROR_SOURCE_FAILED, or with POLICY_VIOLATION if there are blockers.
- * They first wait up to 15 s for a state that passes by itself, such as the change of a leader at either site.
+ * `timeoutMs` limits each request of a call: by default 150 s for changes, and no limit for
+ * `verify` or the wait for a promotion. Transient problems, such as a leader change, are retried
+ * for 15 s. Calls reject with MIRROR_NOT_FOUND, MIRROR_SOURCE_FAILED, or POLICY_VIOLATION if a
+ * precondition fails.
  */
 export class MirrorsAdmin {
   readonly #calls: AdminCalls;
@@ -73,7 +74,7 @@ export class MirrorsAdmin {
     return this.#call(methods.createMirror, request, `creating mirror "${name}"`, options);
   }
 
-  /** Each part that is given replaces the stored one, with its credentials. `registry: {}` removes the registry. */
+  /** Replaces the given sections of a mirror's definition, credentials included. `registry: {}` removes that one. */
   async alter(
     name: string,
     parts: MirrorDefinition,
@@ -118,8 +119,8 @@ export class MirrorsAdmin {
   }
 
   /**
-   * Lets a broker compare the records of both sides. Look at `difference` and `lag` of each partition. If that broker
-   * fails, another one begins again, so `onProgress` may get a partition twice.
+   * Compares the mirrored records with the source; see `difference` and `lag` in each result. If
+   * the comparing broker fails, another starts over, so `onProgress` may report a partition twice.
    */
   async verify(
     name: string,
@@ -147,7 +148,10 @@ export class MirrorsAdmin {
     }
   }
 
-  /** Fills `done`. Returns the error with which the stream has ended, if any. */
+  /**
+   * Runs one verification attempt, and appends each finished partition to `done`. Returns the
+   * stream's error, if any.
+   */
   async #verifyOnce(
     request: wire.VerifyMirrorRequest,
     options: Watched<object, wire.VerifiedPartition>,
@@ -205,8 +209,9 @@ export class MirrorsAdmin {
   }
 
   /**
-   * Like `promote`, from another Relevo cluster whose clients may still run: it first freezes the topics there.
-   * `cancel` ends a switch that has not finished, and thaws them.
+   * Like `promote`, but first blocks writes to the topics in the source cluster, which must be
+   * Relevo. So its clients may still be running. `cancel` aborts an unfinished switch, and unblocks
+   * writes.
    */
   async switch(
     name: string,
@@ -224,9 +229,9 @@ export class MirrorsAdmin {
   }
 
   /**
-   * On the former primary cluster, plans to make its topics mirror the new one. With `execute`, it
-   * resolves when they do. `status` then names the topics with the records that only this site had.
-   * An existing mirror needs no definition.
+   * Makes a former primary cluster mirror the new primary; without `execute`, it only returns the
+   * plan. Records that only this cluster had are saved in topics that `status` lists. `definition`
+   * is needed only if the mirror does not exist yet.
    */
   async rejoin(
     name: string,
@@ -256,9 +261,9 @@ export class MirrorsAdmin {
   }
 
   /**
-   * Makes mirrored topics writable, cut back to the last point in time that was fully copied, or
-   * uncut with `asCopied`. Returns each topic's last known lag and aborted transactions; `handover`
-   * has that point in time, and says which records were saved.
+   * Makes mirrored topics writable. Unless `asCopied` is set, they are truncated to the last point
+   * in time that was fully copied. Returns each topic's last known lag and aborted transactions,
+   * and in `handover` that point in time and which of the truncated records were saved.
    */
   async failover(
     name: string,
@@ -271,7 +276,7 @@ export class MirrorsAdmin {
     return this.#untilPromoted(name, topics, options);
   }
 
-  /** Deletes topics here and copies them again. Returns their names. */
+  /** Deletes the local copies of mirrored topics, and copies them again from the source. Returns their names. */
   async resync(
     name: string,
     options: Options<wire.ResyncMirrorRequest> = {},
@@ -290,7 +295,7 @@ export class MirrorsAdmin {
     const what = `deleting mirror "${name}"`;
     const { deleteTopics: _deleteTopics, timeoutMs = WORK_MS, ...rest } = options;
     const within = { ...rest, timeoutMs };
-    // If the answer is lost, the repeated call finds no mirror, and cannot name its topics.
+    // Get the topic names first: after a lost response, the retry cannot return them any more.
     const known = request.deleteTopics ? (await this.status(name, within)).topics : [];
     const answer = await this.#calls
       .change(methods.deleteMirror, request, what, within, 'MIRROR_NOT_FOUND')
@@ -349,7 +354,7 @@ export class MirrorsAdmin {
     return (await answer.catch(explainNoMirrors)).mirrors;
   }
 
-  /** Waits until the plan's topics are promoted. Returns the plan, with the topics' notes added as warnings. */
+  /** Waits until the plan's mirrored topics are writable. Returns the plan, with any new warnings about them. */
   async #carriedOut(
     name: string,
     plan: wire.MirrorPlan,

@@ -17,7 +17,7 @@ export type ListedMoves = wire.ListMovesResponse;
 export type RunningMove = wire.RunningMove;
 
 export interface ThrottledOptions extends AdminCallOptions {
-  /** A rate limit that the moves of this call share. Default: none; moves still give way to client traffic. */
+  /** The total rate limit for the replica moves of this call. Default: none, but client traffic has priority. */
   readonly bytesPerSecond?: number;
 }
 
@@ -84,8 +84,9 @@ export class MovesAdmin {
   }
 
   /**
-   * Starts moves, or gives running ones another target. Resolves when they are recorded; see `wait`. The balancer leaves these
-   * partitions where you put them. Rejects with the first refusal, such as INVALID_REPLICA_ASSIGNMENT; the other partitions move.
+   * Starts or changes partition reassignments, which the balancer will not undo. Use `wait` to
+   * await their end. If some are refused, it rejects with the first error, such as
+   * INVALID_REPLICA_ASSIGNMENT, but the other partitions still move.
    */
   async start(options: NewMoves): Promise<void> {
     const names = { partitions: true, keepReplicationFactor: true } as const;
@@ -108,7 +109,7 @@ export class MovesAdmin {
     checkResults(answer.results);
   }
 
-  /** Takes partitions back to the replicas that they had. Resolves to those of them that were moving. */
+  /** Cancels the reassignment of these partitions. Resolves to the partitions that were being reassigned. */
   async cancel(options: MovesCancellation): Promise<readonly TopicPartition[]> {
     checkCall('call of moves.cancel', options, { partitions: true });
     const partitions = list('partitions', options.partitions).map((each) => ({
@@ -153,7 +154,7 @@ export class MovesAdmin {
     return this.#calls[how](BalancerService.rebalance, request, 'rebalancing', options);
   }
 
-  /** Ends a rebalance, and cancels its moves. Resolves to notes: with `balancer.mode` auto, another one may begin. */
+  /** Cancels the balancer's current replica moves. With `balancer.mode=auto`, it may start new ones; see `notes`. */
   async cancelRebalance(options: AdminCallOptions = {}): Promise<Pick<MovePlan, 'notes'>> {
     checkCall('call of moves.cancelRebalance', options);
     const request = { execute: false, bytesPerSecond: 0, cancel: true };

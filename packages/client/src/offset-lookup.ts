@@ -1,6 +1,7 @@
 /**
- * Asks the partitions' leaders for offsets: the earliest, the latest, or the first at or after a timestamp. Or tells them
- * to delete records, which also ends in an offset. Retries through leader changes until every partition has an answer, with one request per leader and round.
+ * Asks partition leaders for offsets: the earliest, the latest, or that of a timestamp. It also
+ * sends DeleteRecords, which returns the new log start offset. Requests are grouped by leader, and
+ * retried across leader changes until every partition has an answer.
  */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -27,7 +28,7 @@ export const LATEST_TIMESTAMP = -1;
 const ATTEMPT_MS = 5_000;
 
 export interface OffsetQuery {
-  /** The partition in messages: `orders-3`. */
+  /** The partition's name for error messages, such as `orders-3`. */
   readonly name: string;
   readonly topicId: string;
   readonly partition: number;
@@ -134,7 +135,7 @@ export async function lookUpOffsets(
       for (const query of refused) {
         options.onRefused?.(query, code ?? 'LEADER_NOT_AVAILABLE', messageOf(error));
       }
-      // If the deadline cut this attempt short, keep the earlier, more telling error.
+      // If this attempt timed out only because of the overall deadline, report the previous error.
       if (attemptMs === fullMs || attempt === 0 || !isTimeout(error)) last = error;
     }
   }
@@ -220,7 +221,7 @@ async function askLeader(
 const isTimeout = (error: unknown): boolean =>
   error instanceof RpcError && error.code === undefined && error.status === 'DEADLINE_EXCEEDED';
 
-/** Why a read failed. The transport's message about a timeout warns of an unknown outcome; a read has none. */
+/** Returns an error's message. A timeout's is replaced, as its warning about possible effects does not fit a read. */
 export const whyNotRead = (error: unknown): string =>
   isTimeout(error) ? 'the broker did not answer in time' : messageOf(error);
 

@@ -12,11 +12,11 @@ interface Reader {
 export interface ReaderLabel {
   /** A human-readable name, for example `a worker of queue "mail"`. */
   readonly name: string;
-  /** A member of a group or a queue has work to finish when it is closed. */
+  /** Whether this is a group consumer or a queue worker. Those must finish their current records when closed. */
   readonly isMember: boolean;
 }
 
-/** The number of open readers at the first warning, well before they use up the streams of a connection. */
+/** A leak warning is logged at this many open consumers and workers, well before gRPC's stream limit is hit. */
 const MANY = 100;
 const FAILURES_KEPT_MAX = 100;
 
@@ -79,7 +79,7 @@ export class OpenReaders {
     if (newest === reader) this.#failures.set(name, message);
   }
 
-  /** Resolves when the members are closed, except those with a busy loop. */
+  /** Closes all group consumers and queue workers. One whose for-await loop is busy may finish closing later. */
   async closeMembers(): Promise<void> {
     const members = [...this.#labels].filter(([, { isMember }]) => isMember);
     await Promise.all(members.map(([reader]) => reader.close()));

@@ -40,7 +40,7 @@ export function checkNames(
   }
 }
 
-/** Builds the error for an unknown name, with `hint` or the closest name. `has` is like "a record has no field". */
+/** Builds the error for an unknown option or field. `has` starts the message, as in "a record has no field". */
 export function unknownName(
   has: string,
   name: string,
@@ -80,7 +80,7 @@ export function flag(name: string, value: boolean): boolean {
   throw invalid(name, 'true or false', value);
 }
 
-/** A non-empty string. */
+/** Returns `value` if it is a non-empty string, and throws INVALID_ARGUMENT otherwise. */
 export function text(name: string, value: string): string {
   if (typeof value === 'string' && value !== '') return value;
   throw invalid(name, 'a non-empty string', value);

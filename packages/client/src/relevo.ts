@@ -91,12 +91,11 @@ export interface RelevoOptions extends SecurityOptions {
    * `connectTimeoutMs`: for services that start together with the brokers.
    */
   readonly waitForBrokers?: boolean;
-  /** Aborting it ends the wait for the first answer. */
+  /** Aborting this signal cancels `connect` while it waits for a broker to answer. */
   readonly signal?: AbortSignal;
   /**
-   * Names this client in its log lines and metrics, and in the user agent of its requests, which brokers log with errors.
-   * Quotas and the audit log know it too.
-   * Up to 100 letters, digits and `. _ : / -`. Default: relevo.
+   * Identifies this client in its own logs and metrics, and in the brokers' error logs, quotas and
+   * audit log. Up to 100 letters, digits and `. _ : / -`. Default: relevo.
    */
   readonly clientId?: string;
   /** Level of the log on stderr, which has one JSON object per line. Default: info. */
@@ -114,7 +113,10 @@ export interface RelevoOptions extends SecurityOptions {
 export type DefaultInput = Uint8Array | string | null;
 
 const CONNECT_TIMEOUT_MS = 10_000;
-/** The bounds of one connect attempt's timeout. TCP backs off, so a longer one would notice a host's return late. */
+/**
+ * The bounds for the timeout of one connection attempt. There is a maximum because TCP retries ever
+ * more slowly, so a fresh attempt reaches a restarted host sooner.
+ */
 const ATTEMPT_MS_MIN = 5_000;
 const ATTEMPT_MS_MAX = 30_000;
 const CLIENT_ID = /^[\w.:/-]{1,100}$/;
@@ -199,7 +201,7 @@ export class Relevo {
     );
   }
 
-  /** Connects through the given ports. The simulator uses this. */
+  /** Like `connect`, but with the given network, clock and other I/O implementations. The simulator uses this. */
   static async over(ports: ClientPorts, options: RelevoOptions): Promise<Relevo> {
     const { brokers, clientId, connectTimeoutMs, connectMs, waitForBrokers } =
       checkedOptions(options);
@@ -299,17 +301,18 @@ export class Relevo {
   processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: ProcessorSetup<Key, Value, OutKey, OutValue> & { readonly handler?: never },
   ): Processor<ProcessorHandler<Key, Value, OutKey, OutValue>>;
-  /** The older form for defined topics, which also takes the options of `run`. */
+  /** The legacy call style for topics from `defineTopic`: the handler is passed here instead of to `run`. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: TypedProcessorOptions<From, OutKey, OutValue>,
   ): Processor;
-  /** The older form, which also takes the options of `run`. */
+  /** The legacy call style: the handler and its options are passed here instead of to `run`. */
   processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: ProcessorOptions<Key, Value, OutKey, OutValue>,
   ): Processor;
   processor(given: object): Processor {
     const [options, typed] = withNames<GivenOptions>(given, this.#deps());
-    // The consumer loads the schemas but does not decode, because dead letters need the raw bytes.
+    // Keep records raw, with a `decode` function attached, because a dead letter needs the raw
+    // bytes.
     const decoderOf: DecoderOf<object> | undefined =
       typed &&
       ((record) => {
@@ -347,8 +350,9 @@ export class Relevo {
   }
 
   /**
-   * For loops: runs `work` in a span that continues the trace of a record or job, or links to those of a batch. Handlers have
-   * such a span already. Without the option `tracing`, this only runs `work`.
+   * Runs `work` in a span that continues the trace of a record or job, or links to those of a
+   * batch. Use it in for-await loops; handlers of `run` already have such a span. Without the
+   * option `tracing`, it just runs `work`.
    */
   async traced<Result>(
     records: TracedRecord | readonly TracedRecord[],
@@ -402,8 +406,8 @@ export class Relevo {
    */
   close(): Promise<void>;
   /**
-   * Closes the client within a time limit, and logs and returns what that has cut off. This also waits for busy loops, so do not
-   * wait for it in a loop or a handler.
+   * Closes the client within a time limit, and logs and returns the work left unfinished. It waits
+   * for running handlers and for-await loops, so do not await it inside one.
    */
   close(options: CloseOptions): Promise<CloseReport>;
   close(options?: CloseOptions): Promise<CloseReport | void> {
@@ -424,14 +428,14 @@ export class Relevo {
     this.#connections.close();
   }
 
-  /** Throws if the client is closing. With `isForHandlers`, it throws only once running handlers have finished. */
+  /** Throws if the client is closing. With `isForHandlers`, it does not throw while handlers are still finishing. */
   #checkOpen({ isForHandlers } = { isForHandlers: false }): void {
     this.#metadata.checkNotFailed();
     if (isForHandlers ? this.#producers.isClosing : this.#shutdown.hasBegun)
       throw closedError('the client');
   }
 
-  /** `describe` is called when the reader has checked its options. */
+  /** Builds a consumer's dependencies. `describe` is a function so that it runs only after options are validated. */
   #consumerDeps(describe: () => ReaderLabel): ConsumerDeps & { readonly clientId: string } {
     return {
       ...this.#deps(),

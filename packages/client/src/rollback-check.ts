@@ -1,10 +1,10 @@
 /**
- * Notices that the cluster has gone back in time, as after a restore of its directories. A broker
- * says so if it lacks one of the client's `SeenStarts`. Brokers of earlier versions do not, nor do
- * copies that were taken since the last start. Then only an older leader epoch shows it.
+ * Detects that the brokers' data was rolled back to an older copy. Usually a broker reports that
+ * itself (see `SeenStarts`). Older releases do not, and no broker can if the copy was made after
+ * its last restart. Then the only sign is a lower leader epoch than the client has already seen.
  *
- * An older epoch usually means that the watched broker lags. If it lasts, DescribeTopics decides,
- * which a broker answers only when it has caught up with the controller.
+ * A broker with stale metadata shows the same sign. So if it persists, the client checks with
+ * DescribeTopics, which a broker answers only after catching up with the controller.
  */
 import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
@@ -16,7 +16,7 @@ import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView, PartitionView } from './cluster-view.ts';
 import { RelevoError } from './errors.ts';
 
-/** How long the watched broker may lag before a check, and the pause after one. */
+/** How long metadata may show outdated leader epochs before the client checks if the cluster was rolled back. */
 const LAG_MAX_MS = 2_000;
 const CHECK_TIMEOUT_MS = 5_000;
 
@@ -37,7 +37,7 @@ export class RollbackCheck {
     this.#deps = deps;
   }
 
-  /** Call it with each message of the watched broker. */
+  /** Looks for leader epochs in a metadata update that are lower than those the client has already seen. */
   onUpdate({ full, topics }: MetadataUpdate): void {
     const { ports, view } = this.#deps;
     const nowMs = ports.clock.monotonicMs();

@@ -1,6 +1,7 @@
 /**
- * Remembers the id of each broker's latest restart, and sends these ids with every call. A broker
- * restored from an older disk copy does not know its id, and refuses the client's stale offsets.
+ * A broker gets a new incarnation id at each start. The client sends the latest ids that it has
+ * seen with every call. A broker restored from an older disk copy does not recognise that id, so it
+ * knows that it has lost data which the client may have read, and rejects the call.
  */
 import { incarnationAmong, laterStart, startOf } from '@relevo/base/incarnation';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
@@ -16,7 +17,7 @@ export class SeenStarts {
     return this.#brokers.map(({ start }) => start.slice(0, start.indexOf('/')));
   }
 
-  /** Stores the id of each broker's latest restart from a metadata update. An empty list means no change. */
+  /** Stores each broker's incarnation id, which changes at every start, from a metadata update. */
   note(brokers: readonly BrokerMetadata[]): void {
     if (brokers.length === 0) return;
     const seen = new Map(this.#brokers.map(({ id, start }) => [id, start]));
@@ -28,7 +29,7 @@ export class SeenStarts {
       .filter(({ start }) => start !== '');
   }
 
-  /** Updates the ids of the brokers' latest restarts from a fetch response. */
+  /** Updates the brokers' incarnation ids, which change at every start, from a fetch response. */
   advance(starts: string): void {
     this.note(
       this.#brokers.map((broker) => {
@@ -38,7 +39,7 @@ export class SeenStarts {
     );
   }
 
-  /** Builds the header with the ids of brokers' latest restarts. It lists several, as a proxy may pick any broker. */
+  /** Builds the request header with the brokers' incarnation ids. It has several, as a proxy may pick any broker. */
   headerFor(address: string): string {
     return this.#brokers
       .toSorted((a, b) => Number(b.address === address) - Number(a.address === address))

@@ -13,19 +13,20 @@ import { isDoneBefore, onAbort } from './waiting.ts';
 
 export interface CloseOptions {
   /**
-   * The time for everything, ms. Handlers and transactions that still run are given up 1 s before its end, so that the finished
-   * work can be committed. Default: 30 s for handlers, and then `deliveryTimeoutMs` for records.
+   * The total time limit for closing, in ms. Running handlers and transactions are abandoned 1 s
+   * before it, to leave time for committing. Default: 30 s for handlers, and then
+   * `deliveryTimeoutMs` for pending records.
    */
   readonly timeoutMs?: number;
-  /** Aborting it ends the wait: at once, or within 1 s if readers or transactions are still open. */
+  /** Aborting this signal forces the close. Consumers, workers and transactions that are still open get 1 s more. */
   readonly signal?: AbortSignal;
 }
 
-/** What the timeout or the signal of `Relevo.close` has cut off. */
+/** The work that was left unfinished because `Relevo.close` timed out or was aborted. */
 export interface CloseReport {
   /** The sends of these records have failed with CLOSED. */
   readonly unsent: readonly UnsentRecords[];
-  /** The readers and transactions that were given up, for people. The unfinished records of readers will come again. */
+  /** Describes each interrupted consumer, worker or transaction. Unprocessed records will be delivered again. */
   readonly unfinished: readonly string[];
 }
 
@@ -58,7 +59,10 @@ export class Shutdown {
     return this.#closing !== undefined;
   }
 
-  /** Closes the client without a deadline. It does not wait for a group's busy loop, which may be the caller. */
+  /**
+   * Closes the client without a deadline. If a consumer's for-await loop is still processing a
+   * record, this resolves early: that loop may itself be awaiting this call, which would deadlock.
+   */
   async close(): Promise<void> {
     const { readers, producers } = this.#deps;
     this.#closing ??= this.#close();

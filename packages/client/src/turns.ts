@@ -1,7 +1,7 @@
 /** Keeps handlers that never wait for I/O from blocking the event loop. */
 import type { Timers } from '@relevo/base/ports';
 
-/** Handlers run this long in a row. Then the event loop sends and receives messages. */
+/** After running handlers for this long without a break, the client yields to the event loop for network I/O. */
 const TURN_MS = 4;
 
 export class Turns {
@@ -15,7 +15,7 @@ export class Turns {
     this.#onNext = onNext;
   }
 
-  /** True: start no handler before `onNext` is called. */
+  /** Whether handlers have used up their time slice. If so, start none until the event loop has run (`onNext`). */
   isOver(nowMs: number): boolean {
     return nowMs - (this.#startMs ?? nowMs) > TURN_MS;
   }

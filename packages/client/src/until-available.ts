@@ -10,7 +10,7 @@ export function setPorts(client: object, value: ClientPorts): void {
   Object.defineProperty(client, PORTS, { value });
 }
 
-/** The client must be a result of `Relevo.connect`. */
+/** Returns the clock, timers and other I/O of a client that was created by `Relevo.connect`. */
 export const portsOf = (client: object): ClientPorts => Reflect.get(client, PORTS);
 
 interface Waiting {
@@ -19,7 +19,7 @@ interface Waiting {
   readonly logger?: { warn(event: string, fields: { readonly why: string }): void };
 }
 
-/** Repeats `work` while it fails for a reason that can pass, and logs that. Undefined: the signal has ended the wait. */
+/** Retries `work` after transient errors, which it logs. Resolves to undefined if the signal is aborted. */
 export async function untilAvailable<Result>(
   client: object,
   { signal, logger }: Waiting,
@@ -30,7 +30,7 @@ export async function untilAvailable<Result>(
     try {
       return await work();
     } catch (error) {
-      // A shutdown may have closed the client too.
+      // CLOSED is expected after an abort: an application that shuts down also closes its client.
       if (signal?.aborted && Reflect.get(Object(error), 'code') === 'CLOSED') break;
       if (ports === undefined || !canPass(error)) throw error;
       (logger ?? ports.logger).warn('waiting for the cluster', { why: error.message });

@@ -1,4 +1,4 @@
-/** Waits that end with a result, at a deadline, or when a signal is aborted. */
+/** Promise helpers for waiting with a timeout or an abort signal. */
 import type { Ports, Timers, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
@@ -140,14 +140,15 @@ interface PollLimits {
 }
 
 const POLLING: RetryPolicy = { initialMs: 20, maxMs: 500 };
-/** The bounds of one poll's timeout: long enough even just before the deadline, and finite without a deadline. */
+/** The minimum timeout of one polling attempt, so that one just before the deadline can still succeed. */
 const LOOK_MS_MIN = 1_000;
 const LOOK_MS_MAX = 30_000;
 const FAILING_MS_MAX = 60_000;
 
 /**
- * Calls `look` until it resolves to undefined. Otherwise it says what is missing, for the TIMED_OUT after `timeoutMs`. Retriable
- * errors end the wait only if they last, because an election can take longer than a call waits for a controller.
+ * Calls `look` repeatedly until it resolves to undefined. A string means "not yet", and becomes the
+ * message of the TIMED_OUT error. Retriable errors are tolerated for a while, to outlast an
+ * election.
  */
 export async function poll(
   { clock, timers, random }: Pick<Ports, 'clock' | 'timers' | 'random'>,

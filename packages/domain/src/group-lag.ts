@@ -13,7 +13,7 @@ export interface PartitionLag {
 export interface TotalLag {
   /** The sum over the partitions that have a commit. */
   readonly lag: number;
-  /** Set if `lag` is not exact: the upper bound over all partitions whose leader answered. */
+  /** An upper bound for the total lag, set only if `lag` is not exact. Unreachable partitions are not included. */
   readonly maxLag: number | undefined;
   /** The age of the oldest record that is known to be unread. */
   readonly lagMs: number;
@@ -25,7 +25,7 @@ export interface TotalLag {
   readonly unavailablePartitions: number;
 }
 
-/** A total as it arrives from a broker, which may be older or may not have measured yet. */
+/** A group's total lag from a broker. Fields are missing if it runs an older release, or has not measured yet. */
 export type ReportedLag = { readonly [Key in keyof TotalLag]?: number | undefined };
 
 export function totalLag(partitions: readonly PartitionLag[]): TotalLag {
@@ -50,7 +50,7 @@ interface Blocker {
   readonly sinceMs: number;
 }
 
-/** Each blocking transaction once, with places such as `orders-0 at offset 7`. */
+/** Lists the open transactions that block these partitions. `places` has texts such as `orders-0 at offset 7`. */
 export function blockers(
   partitions: readonly { topic: string; partition: number; blockedBy?: Blocker | undefined }[],
 ): (Blocker & { places: string[] })[] {

@@ -6,7 +6,7 @@ export const GROUPS_TOPIC = '__consumer_offsets';
 /** The leader of a share group's partition stores which of its jobs are finished. */
 export const SHARE_STATE_TOPIC = '__share_group_state';
 
-/** The topic in which a mirror stores the state of consumer groups, as of the time that a failover returns to. */
+/** The internal topic in which a mirror stores the source cluster's consumer group state, for use in a failover. */
 export const MIRROR_STATE_TOPIC = '__relevo_mirror_state';
 
 /** Kafka's rule: the absolute value of Java's `String.hashCode`, modulo the number of partitions. */

@@ -40,10 +40,13 @@ export interface MqttClientDetails extends MqttClient {
     readonly topic: string;
     readonly partition: number;
     readonly offset: number;
-    /** The records from `offset` on, whether they match the filters or not. Undefined: the leader did not answer. */
+    /**
+     * The number of records from `offset` to the log end, including those that the client's
+     * subscriptions do not match. Undefined if the partition's leader did not answer.
+     */
     readonly lag?: number | undefined;
   }[];
-  /** Records that retention deleted before the session had read them, whether they matched or not. */
+  /** How many records retention deleted before this session read them, including those it had not subscribed to. */
   readonly missedRecords: number;
 }
 
@@ -51,7 +54,7 @@ export interface MqttClientDetails extends MqttClient {
 export const MQTT_PAGE_DEFAULT = 100;
 export const MQTT_PAGE_MAX = 1_000;
 
-/** A shared subscription is listed as a client without a user or an address. */
+/** Describes where a client connects from. An entry without an address stands for a shared subscription. */
 export const originText = ({ address, version }: MqttClient): string =>
   address === '' ? 'as a shared subscription' : `from ${address}, with MQTT ${version}`;
 

@@ -1,4 +1,4 @@
-/** The names of rules for `mqttTopic`: `*` for all, or an MQTT filter whose levels may be placeholders. */
+/** ACL rules for MQTT topics. A rule names `*`, or a topic filter in which a level may be `{user}` or `{clientId}`. */
 import type { Acl } from '@relevo/base/rights';
 import { isMqttFilter } from './mqtt-names.ts';
 
@@ -8,7 +8,10 @@ export const CLIENT_ID_PLACEHOLDER = '{clientId}';
 export const isPlaceholder = (level: string): boolean =>
   level === USER_PLACEHOLDER || level === CLIENT_ID_PLACEHOLDER;
 
-/** Also matches other MQTT brokers' placeholders. Taken literally, they would make a rule silently deny nothing. */
+/**
+ * Whether a topic level looks like a placeholder, including other brokers' forms such as `%u`.
+ * Those must be rejected: a deny rule would take them literally, and so silently deny nothing.
+ */
 const resemblesPlaceholder = (level: string): boolean =>
   /\{(user|client)[\w-]*\}|^%[uc]$/i.test(level);
 
@@ -32,8 +35,9 @@ export function validateMqttRule({
 }
 
 /**
- * Fills in a rule's placeholders for a client. If the user or client id is not one plain level, an
- * allow rule matches nothing (undefined), and a deny rule everything from that level on.
+ * Replaces `{user}` and `{clientId}` in an ACL rule's topic filter. A value that is empty or has
+ * special characters such as `/`, `+` or `#` is handled on the safe side: an allow rule then
+ * matches nothing (undefined), and a deny rule matches everything from that level on.
  */
 export function filterFor(
   { name, deny }: Pick<Acl, 'name' | 'deny'>,

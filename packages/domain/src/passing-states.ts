@@ -27,7 +27,7 @@ export const problemOf = (error: unknown): string =>
   error instanceof ApiError ? refusalText(error.code, error.message) : messageOf(error);
 
 interface Patience<Result> {
-  /** No attempt begins later than this after the first. */
+  /** How long to keep retrying, counted from the first attempt. */
   readonly waitMs: number;
   readonly sleep: (delayMs: number) => Promise<void>;
   readonly problemsOf?: (result: Result) => readonly string[];

@@ -1,18 +1,18 @@
-/** What a pipeline of `relevo connect` keeps in the cluster. All names begin with its id. */
+/** The status and position topics of a `relevo connect` pipeline. Their names begin with the pipeline's id. */
 
 export const GROUP_SUFFIX = '.connect';
 /** A compacted topic with the positions of a source. */
 export const POSITIONS_SUFFIX = '.connect-positions';
 /** A compacted topic with a `TaskStatus` as JSON for each task. The key is its `task`. */
 export const STATUS_SUFFIX = '.connect-status';
-/** A live worker repeats a status at least this often. */
+/** A running worker rewrites each task's status at least this often, even if it has not changed. */
 export const STATUS_REPEAT_MS = 15_000;
 
 /** A source has one task, and a sink one for each partition. */
 export interface TaskStatus {
   readonly direction: 'source' | 'sink';
   readonly kind: string;
-  /** `source`, or the name of the partition. */
+  /** The task's name: `source` in a source pipeline, or the partition's name, such as `orders-0`, in a sink. */
   readonly task: string;
   /** Host and process id. */
   readonly worker: string;
@@ -27,7 +27,7 @@ export interface TaskStatus {
       }
     | undefined;
   readonly progress?: { readonly done: number; readonly total: number } | undefined;
-  /** The number of records since this worker took over the task. */
+  /** The number of records that this worker has processed since it took over the task. */
   readonly records: number;
   readonly deadLetters: number;
   /** The last error of the whole pipeline on this worker. */
@@ -47,7 +47,7 @@ export interface CurrentTask extends Omit<TaskStatus, 'state'> {
 
 export interface PipelineStatus extends Pick<TaskStatus, 'lag' | 'progress' | 'lastError'> {
   readonly id: string;
-  /** Such as `postgres-in` or `own-out`. Undefined: no task has reported yet. */
+  /** The pipeline's connector and direction, such as `postgres-in`. Undefined until a task has reported its status. */
   readonly kind: string | undefined;
   /** `waiting`: it has workers, but no task has reported yet. */
   readonly state: CurrentTask['state'] | 'waiting';
@@ -87,8 +87,9 @@ export function pipelineStatus(
     const isOwned = live.some(({ memberId }) => memberId === place?.memberId);
     const state =
       !isOwned && ['running', 'retrying'].includes(status.state) ? 'lost' : status.state;
-    // Use the brokers' lag bound, unless nothing is committed and a live worker reports its own
-    // lag.
+    // If the brokers know only an upper bound for a sink's lag, show that. The exception is a
+    // partition without a committed offset that has a live worker: the worker's own figure is then
+    // more accurate.
     if (isSink && place?.maxLag && (place.lag !== undefined || !isOwned))
       return { ...status, state, lag: { amount: place.maxLag, unit: 'records', isBound: true } };
     if (isSink && place?.lag !== undefined)

@@ -25,11 +25,14 @@ export const DEAD_LETTER_HEADERS = {
   topic: 'relevo-dead-letter-topic',
   partition: 'relevo-dead-letter-partition',
   offset: 'relevo-dead-letter-offset',
-  /** How often the job was delivered. */
+  /** The header with the number of times that the job was delivered. */
   attempts: 'relevo-dead-letter-attempts',
   /** A `DeadLetterReason`. */
   reason: 'relevo-dead-letter-reason',
-  /** The errors of the first and the last failed attempt. The last one is the text of a rejection. Missing if there is none. */
+  /**
+   * The headers with the error messages of the job's first and last failed attempts, if there were
+   * any. For a job that a worker rejected, `lastError` holds the reason that the worker gave.
+   */
   firstError: 'relevo-dead-letter-first-error',
   lastError: 'relevo-dead-letter-last-error',
 } as const;

@@ -1,4 +1,4 @@
-/** The port for GET requests to another schema registry. It rejects if no whole answer arrives in time. */
+/** Sends an HTTP GET to an external schema registry. Rejects if the full response does not arrive in time. */
 export type RegistryGet = (request: RegistryRequest) => Promise<RegistryAnswer>;
 
 export interface RegistryRequest {

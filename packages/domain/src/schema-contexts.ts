@@ -25,7 +25,7 @@ export const withoutDefaultContext = (subject: string): string => subject.replac
 export const contextNamed = (name: string): string =>
   withoutDefaultContext(`:.${name.replace(/^:?\.?|:$/g, '')}:`);
 
-/** Returns the context that a value of `CONTEXT_SETTING` names, or undefined if it leaves that open. */
+/** Parses the topic setting that selects a schema registry context. Returns undefined if it is unset or `default`. */
 export const contextSetTo = (value: string | undefined): string | undefined =>
   !value || value === 'default' ? undefined : contextNamed(value);
 

@@ -1,6 +1,6 @@
 import type { RegistryAnswer, RegistryRequest } from './registry-get.ts';
 
-/** The port with which mirrors get short-lived credentials for their sources. */
+/** The I/O with which a mirror gets short-lived credentials (OAuth or AWS IAM) for its source cluster. */
 export interface SourceLogins {
   /** Posts a URL-encoded form to a token endpoint. Redirects are not followed. */
   readonly postForm: (request: RegistryRequest, form: string) => Promise<RegistryAnswer>;

@@ -4,11 +4,14 @@ import type { StoredStore } from './stream-topology.ts';
 export interface PartitionTime {
   readonly topic: string;
   readonly partition: number;
-  /** In ms since 1970. It is null until the partition has a time. */
+  /** The event time that the partition has reached, in ms since 1970; null if none has been committed yet. */
   readonly timeMs: number | null;
   /** How far this partition's event time is behind that of the most advanced partition of the same state store. */
   readonly behindMs: number | null;
-  /** The stores whose windows and timers wait for this partition, because no other is further behind. */
+  /**
+   * The state stores for which this is the input with the lowest event time, so their windows and
+   * timers wait for it.
+   */
   readonly holdsBack: readonly string[];
 }
 
@@ -21,7 +24,7 @@ interface CommittedOffset {
 const NO_TIME = -1;
 const DATE_MAX_MS = 8.64e15;
 
-/** Leaves out the partitions that feed no window or timer. */
+/** Returns the event time of each input partition that feeds a state store with windows or timers. */
 export function partitionTimes(
   stores: readonly StoredStore[],
   offsets: readonly CommittedOffset[],

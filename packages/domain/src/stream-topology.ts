@@ -1,12 +1,13 @@
 /**
- * What a stream application stores about itself, as JSON: the last record of its topology topic, which is compacted and has
- * one partition. The next start checks itself against it.
+ * The description of its topology that a stream application stores, as the last JSON record of a
+ * compacted topic with one partition. At startup, the application checks that its code is
+ * compatible with the stored topology.
  */
 
 /** An application's topology topic is named with its id and this suffix. Its group is named with the id alone. */
 export const TOPOLOGY_SUFFIX = '.streams-topology';
 
-/** The applications that have their topology in one of these topics. */
+/** Finds the topology topics among these topic names, and returns the ids of their stream applications. */
 export const applicationIds = (topics: readonly string[]): string[] =>
   topics
     .filter((topic) => topic.endsWith(TOPOLOGY_SUFFIX))
@@ -37,11 +38,11 @@ export interface StoredTopology {
   readonly internalTopics: readonly string[];
   /** The ids of the topics that the application's offsets and state belong to. A re-created topic has a new id. */
   readonly topicIds?: readonly (readonly [topic: string, id: string])[];
-  /** The timeline that each of its topics was on at the last start. */
+  /** Each topic's timeline id at the application's last start. The id changes with a failover or restore. */
   readonly timelines?: readonly (readonly [topic: string, id: string])[];
-  /** The epoch of this topology's version. Default: 0. */
+  /** The version number of this topology, which increases when the application's topology changes. Default: 0. */
   readonly epoch?: number;
-  /** The versions that ran last, beginning with this one. */
+  /** The hashes and epochs of the application's most recent topologies, beginning with the current one. */
   readonly versions?: readonly TopologyVersion[];
   /** The names of the state stores in the application's first topology (epoch 0). */
   readonly firstStores?: readonly string[];
@@ -53,26 +54,26 @@ export interface TopologyVersion {
 }
 
 export interface StoredStep {
-  /** For people: `filter`, `count, tumbling 1m`. */
+  /** A human-readable description of the step, such as `filter` or `count, tumbling 1m`. */
   readonly label: string;
   /** Indexes into `steps`. */
   readonly inputs: readonly number[];
-  /** The topic that it reads. If that is a repartition topic, an earlier step writes it. */
+  /** The topic that this step reads: an input topic, or a repartition topic that an earlier step writes. */
   readonly reads?: string | undefined;
-  /** The topic that it writes; for a window or join, that of its late records. */
+  /** The topic that this step writes. For a window or join, it is the topic for records that arrive too late. */
   readonly writes?: string | undefined;
   readonly store?: string | undefined;
 }
 
 export interface StoredStore {
   readonly name: string;
-  /** Describes everything that the meaning of the stored entries depends on, for example `count, tumbling 1m`. */
+  /** The operation that fills the store, such as `count, tumbling 1m`. If it changes, old entries no longer fit. */
   readonly kind: string;
   readonly changelog: string;
   readonly partitions: number;
-  /** The application's input topics that it is computed from. */
+  /** The input topics from which this state store is computed. */
   readonly sources: readonly string[];
-  /** Describes the store's input topics, and whether they are re-keyed: `orders and payments with new keys`. */
+  /** A text that names the store's input topics and any re-keying, such as `orders and payments with new keys`. */
   readonly origin: string;
   /** Whether the store has windows or timers, whose results wait for the event time of its sources. */
   readonly hasTimers?: boolean | undefined;

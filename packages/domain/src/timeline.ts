@@ -10,7 +10,10 @@
  * timeline's id with it, and can then tell whether the offset still holds.
  */
 
-/** The most ancestor timelines that a topic keeps: its first one, and the latest ones. */
+/**
+ * Each failover or restore starts a new timeline (a branch of the topic's history). A topic
+ * remembers at most this many earlier timelines: its very first, and the most recent ones.
+ */
 const ANCESTORS_MAX = 32;
 
 export interface Timeline {
@@ -20,17 +23,23 @@ export interface Timeline {
   readonly ancestors: readonly Ancestor[];
 }
 
-/** Where a timeline leaves another. The offsets are by partition; a partition without one has 0. */
+/**
+ * The point at which two histories of a topic diverge, after a failover or restore. The offset
+ * arrays are indexed by partition, and a missing entry means 0.
+ */
 export interface Fork {
   /** Both timelines have the same batches below these offsets. */
   readonly ends: readonly number[];
-  /** One offset per partition: transactions that begin below it have the same outcome on both timelines. */
+  /**
+   * The last stable offset of each partition at the point where the two histories diverge. A
+   * transaction that begins below it is committed in both histories, or aborted in both.
+   */
   readonly stables: readonly number[];
-  /** These producers' open transactions were committed at the fork. All others were aborted. */
+  /** The ids of the producers whose open transactions the failover or restore committed. It aborted all others. */
   readonly committed: readonly number[];
   /**
-   * Whether the fork is one moment of the whole cluster, so that transactions are whole, and the
-   * offsets of groups fit the records. A failover from Kafka is not.
+   * Whether all partitions were cut at the same moment, so that no transaction is partly lost, and
+   * committed offsets match the records. It is false after a failover from a Kafka cluster.
    */
   readonly isConsistent: boolean;
 }
@@ -39,7 +48,7 @@ export interface Ancestor extends Fork {
   readonly id: string;
 }
 
-/** Returns the timeline with which a topic is created. It is neither stored nor sent to clients. */
+/** Returns the timeline of a topic that was never failed over or restored. It is implied, so it is never stored. */
 export const firstTimeline = (topicId: string): Timeline => ({ id: topicId, ancestors: [] });
 
 /** A topic as a client sees it. */
@@ -56,15 +65,19 @@ export interface TimelinePosition {
 }
 
 /**
- * - `shared`: the topic has all that the reader has taken.
- * - `forked`: it may lack what the reader has taken since `from`. Its new records begin at `resumeAt`.
- * - `unrelated`: the position is from another topic, or from a timeline that this one does not know.
+ * Whether a consumer's saved offset is still valid after the topic's failovers and restores.
+ * - `shared`: the topic still has every record that the consumer has read.
+ * - `forked`: records read from offset `from` on may be lost. Continue reading at `resumeAt`.
+ * - `unrelated`: the offset belongs to another topic, or to an unknown history of this one.
  */
 export type PositionCheck =
   | { readonly kind: 'shared' | 'unrelated' }
   | { readonly kind: 'forked'; readonly from: number; readonly resumeAt: number };
 
-/** Says what a stored position means in the topic as it is now. */
+/**
+ * Checks whether a consumer's saved offset is still valid, or a failover or restore may have lost
+ * records before it.
+ */
 export function checkPosition(
   topic: TopicHistory,
   { id, partition, offset }: TimelinePosition,
@@ -84,8 +97,8 @@ export function forksSince(topic: TopicHistory, id: string): readonly Ancestor[]
 }
 
 /**
- * Returns the ids by which readers may know the topic, the oldest first. The topic's own id is among
- * them, because programs that know no timelines store that.
+ * Returns all ids that a consumer may have saved with an offset of this topic, oldest first: those
+ * of its timelines (one per failover or restore), and the topic id, which older programs save.
  */
 export function idsOf({ topicId, timeline }: TopicHistory): string[] {
   const earlier = new Set([...timeline.ancestors.map(({ id }) => id), topicId]);
@@ -93,7 +106,7 @@ export function idsOf({ topicId, timeline }: TopicHistory): string[] {
   return [...earlier, timeline.id];
 }
 
-/** Returns a new timeline with this id, which leaves `parent` at `fork`. */
+/** Creates the timeline after a failover or restore. It shares the history of `parent` up to the offsets in `fork`. */
 export function branch(parent: Timeline, id: string, fork: Fork): Timeline {
   const { ends, stables, committed, isConsistent } = fork;
   const ancestors = [
@@ -104,7 +117,7 @@ export function branch(parent: Timeline, id: string, fork: Fork): Timeline {
   return { id, ancestors };
 }
 
-/** Finds where two different timelines part. Returns undefined if they share no history. */
+/** Returns the offsets at which two histories of a topic diverge, or undefined if they have no common ancestor. */
 export function forkBetween(own: Timeline, other: Timeline): Fork | undefined {
   const inOther = (id: string): Ancestor | undefined =>
     other.ancestors.find((one) => one.id === id);
@@ -115,7 +128,7 @@ export function forkBetween(own: Timeline, other: Timeline): Fork | undefined {
   return shared && theirs && earlierOf(theirs, shared);
 }
 
-/** Lowers each partition's offsets in `fork` to at most those in `limit`. */
+/** Combines two points at which a topic's history diverged, taking the lower offset for each partition. */
 function earlierOf(fork: Fork, limit: Fork): Fork {
   const lowest = (which: 'ends' | 'stables'): number[] =>
     fork[which].map((offset, partition) => Math.min(offset, limit[which][partition] ?? 0));

@@ -16,7 +16,7 @@ export function typedKeyOf(bytes: Uint8Array): TypedKey | undefined {
   return { type: 'uuid', text: hex.replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
 }
 
-/** Like `typedKeyOf`, but bytes that read as text are taken for text. */
+/** Guesses that a key is an int32, int64 or UUID from its length. Returns undefined if it is printable text. */
 export const guessTypedKey = (bytes: Uint8Array): TypedKey | undefined =>
   bytes.length <= 16 &&
   bytes.some((byte) => byte < 0x20 || byte > 0x7e) &&

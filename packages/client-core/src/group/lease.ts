@@ -1,20 +1,23 @@
 /**
- * How long a member may read its partitions without hearing from the coordinator. The lease ends before the coordinator
- * gives the partitions to others, so a partition never has two owners.
+ * How long a member may read its partitions without hearing from the coordinator. The lease ends
+ * before the coordinator reassigns the partitions, so a partition never has two owners.
  *
- * The coordinator waits for the session timeout. It waits only for a short grace period if the member's stream has ended
- * and the member may have ended it. Both start after the coordinator received the last heartbeat, and the lease starts when
- * that was sent.
+ * The coordinator evicts a silent member after the session timeout, or after a shorter grace period
+ * if the member seems to have disconnected. The lease uses the same timeouts, but counts from when
+ * the last answered heartbeat was sent, which is before the coordinator starts counting.
  */
 
-/** The waiting times of the coordinator, from its answers. */
+/** The group's timeouts, which the coordinator sends in its heartbeat responses. */
 export interface Timeouts {
   readonly heartbeatIntervalMs: number;
   readonly sessionTimeoutMs: number;
   readonly disconnectGraceMs: number;
 }
 
-/** `unsure` means that this process was blocked and may have missed messages, so the next heartbeat decides. */
+/**
+ * Whether a member still owns its partitions. `unsure` means that the event loop was blocked, so
+ * the member may have missed a disconnect. It must not read until its next heartbeat is answered.
+ */
 export type LeaseState = 'held' | 'unsure' | 'over';
 
 /** A disconnected member stops reading this long before the coordinator may reassign its partitions. */
@@ -39,18 +42,18 @@ export class Lease {
     this.#isCut = false;
   }
 
-  /** Call this from a timer, with the time when the timer fires again. */
+  /** Notes that the member's timer has fired, and when it is next due. A late timer reveals a blocked event loop. */
   awake(nowMs: number, nextMs: number): void {
     this.#notice(nowMs);
     this.#nextMs = nextMs;
   }
 
-  /** Shortens the lease after the stream broke: the coordinator may now wait only its disconnect grace period. */
+  /** Shortens the lease after a disconnect, as the coordinator may then evict the member before its session timeout. */
   cut(): void {
     this.#isCut = true;
   }
 
-  /** Another broker coordinates the group. It waits for a full session timeout, whatever happened to earlier streams. */
+  /** Undoes the shortening of the lease after a disconnect: a new coordinator waits a full session timeout. */
   movedToNewCoordinator(): void {
     this.#isCut = false;
   }

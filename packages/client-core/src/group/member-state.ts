@@ -1,12 +1,12 @@
 /**
- * What a member of a group has, what it should have, and what it tells the coordinator (KIP-848).
+ * Tracks a group member's owned and assigned partitions, and builds its heartbeats (KIP-848).
  *
  *   joining --answer--> member --assignment without P--> gives up P --told--> member
  *      ^                  |
  *      '--fenced | unknown | lease over: everything is lost--'
  *
- * The coordinator gives a partition to another member only after this one has told that it gave it up.
- * The SDK uses this, and so do brokers that are members on behalf of callers without an SDK.
+ * The coordinator reassigns a partition P only after this member has reported giving it up. The SDK
+ * uses this class, and so do brokers that join a group on behalf of clients without an SDK.
  */
 import { partitionName } from '@relevo/base/ids';
 import { Lease } from './lease.ts';
@@ -54,7 +54,7 @@ export interface HeartbeatAnswer extends Timeouts {
   readonly assignment: Assignment | undefined;
 }
 
-/** One change that brings a member closer to its target assignment. Revocations come before additions. */
+/** The next change to a member's partitions in a rebalance. It gives up old ones before it takes new ones. */
 export type Step =
   | { readonly kind: 'give up'; readonly partitions: readonly GroupPartition[] }
   | { readonly kind: 'take'; readonly partitions: readonly GroupPartition[] };
@@ -125,7 +125,7 @@ export class MemberState {
     return { group, memberId, memberEpoch, instanceId: instanceId ?? '' };
   }
 
-  /** `sentMs`: when the heartbeat was sent. */
+  /** Applies the response to a heartbeat that was sent at `sentMs`. */
   answered(answer: HeartbeatAnswer, sentMs: number): void {
     const { memberEpoch, assignment } = answer;
     this.lease.renew(sentMs, answer);

@@ -1,12 +1,13 @@
 /**
- * Renews the sessions of the members on one connection with one message, which costs a broker far less than a heartbeat from
- * each. The stream of any of them carries it. A member that is not renewed, for whatever reason, sends its own heartbeat.
+ * Batches the heartbeats of all group members that share a connection into one "renewal" message,
+ * which costs the broker far less. The message is sent on the stream of one of these members. If a
+ * member's session is not renewed that way, the member sends a normal heartbeat.
  */
 import type { Timers } from '@relevo/base/ports';
 
 /** The most members that one renewal message covers. */
 const MEMBERS_MAX = 200;
-/** How long to collect renewals. The members' timers are set for the same time, but do not fire at once. */
+/** How long to collect members' heartbeats for one message. Their timers are due together, but fire one by one. */
 const GATHER_MS = 3;
 
 export interface RenewedMember {
@@ -17,7 +18,7 @@ export interface RenewedMember {
 
 export interface Renewal<Answer> {
   readonly member: RenewedMember;
-  /** Renews the sessions of `members` over this member's stream. `onAnswers` gets one answer each, or `[]`. */
+  /** Sends one message that renews the sessions of all `members`. `onAnswers` gets `[]` if it is not answered. */
   carry(members: readonly RenewedMember[], onAnswers: (answers: readonly Answer[]) => void): void;
   /** Called with the answer, or with undefined if the member must send its own heartbeat. */
   done(answer: Answer | undefined): void;

@@ -1,21 +1,22 @@
 /**
- * Decides where a worker asks for jobs. A source is one topic at one leader.
+ * Flow control for a queue worker. A "source" is one topic at one leader, and its "credit" is the
+ * number of jobs that it may send to the worker.
  *
- * Sources that may have jobs share the worker's need, so that it does not get more than it wants. Only those of the
- * highest priority are asked, and they take turns. A drained source keeps credit for the whole demand, so that a new job
- * arrives without a round trip. If several of these deliver at once, the worker gives the surplus back.
+ * The worker's demand is divided, round-robin, among the highest-priority sources that may have
+ * jobs. An empty ("drained") source gets credit for the whole demand, so that it can send a new job
+ * without a round trip. If several do so at once, the worker gives the surplus jobs back.
  */
 
 export interface Source {
   /** 0 is the highest priority. */
   readonly rank: number;
-  /** How many jobs the leader may still send. Negative if jobs were in transit when the worker lowered it. */
+  /** How many more jobs the leader may send. It is negative if the worker revoked credit that was already used. */
   credit: number;
   /** The part of `credit` that the leader has not been told yet. */
   unsent: number;
   /** Whether the leader was asked for jobs but has none, or is slow to answer. */
   isDrained: boolean;
-  /** The round-robin position: among sources of equal priority, the lowest is asked for jobs next. */
+  /** The position in the round-robin. Of sources with equal priority, the one with the lowest `turn` is asked next. */
   turn: number;
   /** When this leader was last asked for jobs, or last delivered some. */
   askedMs: number;
@@ -24,11 +25,11 @@ export interface Source {
 export interface Demand {
   /** Jobs that could be started now. */
   readonly free: number;
-  /** Further jobs to keep ready. */
+  /** How many jobs to fetch in advance, in addition to those that the worker can start now. */
   readonly prefetch: number;
 }
 
-/** Changes the credit of the sources. `buffered`: jobs that have arrived and are not started. */
+/** Decides how many jobs each leader may send per topic. `buffered` counts jobs received but not yet started. */
 export function planCredit(
   sources: readonly Source[],
   { free, prefetch }: Demand,
@@ -48,7 +49,8 @@ export function planCredit(
   for (const source of sources) {
     if (wanted === 0 || source.rank > (next?.rank ?? Infinity)) {
       if (source.credit > 0) setCredit(source, 0);
-      // A leader that is not asked for jobs does not report new ones, so assume that it has some.
+      // Without credit, this leader will not tell us when new jobs arrive. So stop treating it as
+      // empty.
       source.isDrained = false;
     } else if (!source.isDrained) expected += Math.max(0, source.credit);
     else if (source.credit * 2 < wanted || source.credit > wanted * 2) setCredit(source, wanted);

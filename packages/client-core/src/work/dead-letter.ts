@@ -1,4 +1,4 @@
-/** Reads the headers of a dead letter. Queues and the SDK's consumers each have their own. */
+/** Parses the headers of a dead-letter record. Queues and consumers use different header names. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { sha256Hex } from '@relevo/base/sha256';
 import { DEAD_LETTER_HEADER_PREFIX } from '@relevo/domain/queue-headers';

@@ -1,4 +1,4 @@
-/** What the parts of a worker know about a job, and the limits of workers. */
+/** The types that describe a job while a queue worker holds its lock, and the limits for workers. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { JobAction, JobRecord } from './leader-messages.ts';
@@ -10,7 +10,7 @@ export const WORKER_TOPICS_MAX = 100;
 export const GIVE_BACK: JobAction = { case: 'giveBack', value: {} };
 export const RENEW: JobAction = { case: 'renew', value: { progress: undefined } };
 
-/** After REQUEST_TIMED_OUT the outcome is unknown. After any other code nothing has changed. */
+/** Why a job's acknowledgement failed. Only with the code REQUEST_TIMED_OUT may it have taken effect anyway. */
 export interface JobFailure {
   readonly code: ErrorCode;
   readonly message: string;
@@ -21,7 +21,10 @@ export type OnOutcome = (failure: JobFailure | undefined) => void;
 
 /** The connection to the leader that delivered a job. The job must be acknowledged there. */
 export interface JobOrigin {
-  /** Calls `done` once, possibly within this call. `canWait`: it may be sent a little later, with others. */
+  /**
+   * Sends `action` to the leader, and calls `done` with the outcome, possibly synchronously. With
+   * `canWait`, the acknowledgement may be delayed briefly, to be batched with others.
+   */
   acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait?: boolean): void;
 }
 
@@ -32,11 +35,11 @@ export interface HeldJob {
   /** The job's record. To save memory, its key, value and headers may be dropped once they are delivered. */
   record: JobRecord;
   readonly attempt: number;
-  /** The epoch of the leader that has locked it. */
+  /** The partition's leader epoch at the time when the job was locked for this worker. */
   readonly leaderEpoch: number;
   /** 0 is the highest priority. */
   readonly rank: number;
-  /** If the job is not started by then, it is given back. All times are monotonic. */
+  /** The deadline for starting the job, on the monotonic clock. After it, the job is returned to the queue. */
   readonly startByMs: number;
   /** When the worker treats the job's lock as expired, a little before the leader does. */
   lockEndMs: number;

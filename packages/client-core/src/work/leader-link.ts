@@ -1,14 +1,17 @@
 /**
- * A worker's stream to one leader, and the locks that it holds there. Each link has its own holder name.
+ * A queue worker's stream to one leader, and the job locks that it holds there. Each link holds its
+ * locks under a name of its own.
  *
  *   active --retire | stream breaks--> retired --all jobs are settled--> leaving --stream ends--> closed
  *   any state --the leader is silent for the lease | it refuses the stream | abort--> closed; the jobs are lost
  *
- * A retired link takes no new jobs. If its stream has broken, it connects again, so that started jobs can finish. When it
- * leaves, the leader also releases the jobs that were lost on the way.
+ * A retired link takes no new jobs. If its stream has broken, it reconnects, so that running jobs
+ * can be acknowledged. When it leaves, the leader also releases jobs that it sent but that never
+ * arrived.
  *
- * The leader keeps the locks for a grace period after the stream has ended. The lease starts when the leader sent its last
- * message and is shorter, so a worker that is cut off stops before another one gets its jobs.
+ * After a disconnect, the leader keeps the locks for a grace period. The worker drops its jobs
+ * after a shorter time (the lease), counted from the leader's last message, so before another
+ * worker gets them.
  */
 import { ERRORS } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
@@ -29,20 +32,26 @@ import { PendingAcknowledgements } from './pending-acknowledgements.ts';
 
 /** How long a leader is assumed to keep a disconnected worker's locks, until it reports the real value. */
 const ASSUMED_GRACE_MS = 3_000;
-/** The lease and the heartbeat interval, as parts of the grace period. */
+/**
+ * The leader keeps a disconnected worker's job locks for a grace period. The worker drops its jobs
+ * once the leader has been silent for this fraction of that period, so before others can get them.
+ */
 const LEASE_PART = 0.75;
 const HEARTBEAT_PART = 1 / 6;
-/** Deadlines are checked this often per lock duration or grace period, whichever is shorter. */
+/** The worker checks its timeouts this many times within the shortest of them, such as a job's lock duration. */
 const TICKS = 20;
 /** A timer that is this late means that the process was blocked. */
 const LATE_MS = 500;
-/** If a leader has not answered credit for this long, other leaders are asked. */
+/** If a leader has not responded to a request for jobs for this long, the worker asks other leaders. */
 const SLOW_ANSWER_MS = 500;
-/** A job that waits longer in the worker is given back, because other workers may be idle. */
+/** A prefetched job that is not started within this time goes back to the queue, as other workers may be idle. */
 const START_WITHIN_MS = 200;
 /** How long a non-urgent acknowledgement waits, so that it can be sent with others. */
 const LINGER_MS = 60;
-/** How long started jobs are kept after a leader change. The old leader takes acknowledgements about twice as long. */
+/**
+ * After a leader change, running jobs get this long to finish and be acknowledged at the old
+ * leader. The old leader keeps accepting acknowledgements for about twice this time.
+ */
 const HAND_OVER_MS = 250;
 const HEARTBEAT = { open: undefined, credits: [], acknowledgements: [], stop: false, leave: false };
 
@@ -73,7 +82,7 @@ export interface LinkEvents {
 
 export class LeaderLink implements JobOrigin {
   readonly address: string;
-  /** The credit state of each topic at this leader, in the order of `open.topics`. */
+  /** For each topic of the worker, in order, the flow-control state: how many jobs this leader may still send. */
   readonly sources: readonly Source[];
   readonly #open: LinkOptions['open'];
   readonly #deps: LinkDeps;
@@ -84,7 +93,7 @@ export class LeaderLink implements JobOrigin {
   #stream: MessageStream<LeaderWorkRequest> | undefined;
   /** The leader has answered on the current stream. */
   #isAnswered = false;
-  /** No more jobs are on their way. */
+  /** Whether the leader has confirmed that it will send no more jobs on this stream. */
   #isStopped = false;
   #mustSend = false;
   #lockMs = Infinity;
@@ -134,12 +143,12 @@ export class LeaderLink implements JobOrigin {
     else this.#linger ??= this.#deps.timers.after(LINGER_MS, () => this.#sendSoon());
   }
 
-  /** Sends pending requests for jobs, and acknowledgements. With `isIdle`, these do not wait to be batched. */
+  /** Sends the queued job requests and acknowledgements. An idle worker does not wait to batch acknowledgements. */
   flush(isIdle: boolean): void {
     this.#pending.failExpired(this.#deps.clock.monotonicMs(), EXPIRED_UNSENT);
     const credits = this.#state === 'active' ? this.#takeCredits() : [];
-    // Wait for the leader's first response. If the stream failed to connect, we could not tell
-    // whether acknowledgements sent on it had arrived.
+    // Hold acknowledgements back until the leader has responded on this stream. If we sent them and
+    // the stream then failed to connect, we would have to report their outcome as unknown.
     const canAcknowledge = this.#isAnswered && this.#pending.hasUnsent;
     if (credits.length > 0 || (canAcknowledge && (this.#mustSend || isIdle))) {
       this.#send({ credits, acknowledgements: this.#pending.take() });
@@ -154,7 +163,7 @@ export class LeaderLink implements JobOrigin {
     this.#send({ leave: true });
   }
 
-  /** Takes no more jobs, and leaves when those that it holds are settled. */
+  /** Stops taking jobs from this leader. The stream is closed once all jobs from it are acknowledged or lost. */
   retire(): void {
     if (this.#state !== 'active') return;
     this.#state = 'retired';
@@ -172,7 +181,7 @@ export class LeaderLink implements JobOrigin {
     for (const job of this.#held) if (isReplaced(job)) job.handOverMs ??= untilMs;
   }
 
-  /** Ends at once. The leader releases the jobs after the grace period. */
+  /** Cancels the stream without releasing its jobs. The leader releases them after its disconnect grace period. */
   abort(why: string): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
@@ -288,7 +297,7 @@ export class LeaderLink implements JobOrigin {
     const isRefused = error.code !== undefined && !ERRORS[error.code].retriable;
     const isNeeded = wasAnswered || this.#held.size > 0 || this.#pending.size > 0;
     if (this.#state !== 'retired' || isRefused || !isNeeded) this.abort(why);
-    // If the link was not aborted, the next tick connects again.
+    // Unless `abort` was just called, the periodic timer (`#tick`) will reconnect to the leader.
   }
 
   #broken(error: RpcError): void {
@@ -301,7 +310,7 @@ export class LeaderLink implements JobOrigin {
     return Math.min(this.#lockMs, this.#graceMs) / TICKS;
   }
 
-  /** The worker gives up a lock this long before the leader ends it. */
+  /** A safety margin: the worker treats a job's lock as expired this long before the leader does. */
   get #marginMs(): number {
     return 2 * this.#tickMs;
   }
@@ -315,7 +324,8 @@ export class LeaderLink implements JobOrigin {
 
   #tick(dueMs: number): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    // A late timer means that this process was blocked. Do not count that as the leader's silence.
+    // If this timer fired late, our event loop was blocked, and messages from the leader may be
+    // waiting unread. So restart the timeout for a silent leader.
     if (nowMs - dueMs >= LATE_MS) this.#leaseStartMs = nowMs;
     const silentMs = nowMs - this.#leaseStartMs;
     if (silentMs >= this.#graceMs * LEASE_PART) {

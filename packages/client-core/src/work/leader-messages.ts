@@ -38,7 +38,7 @@ export interface RangeAcknowledgement {
 
 export interface JobOutcome {
   readonly id: number;
-  /** The number of an error code; 0: the change is replicated. */
+  /** The numeric error code. 0 means that the acknowledgement has succeeded and is replicated. */
   readonly error: number;
   readonly message: string;
 }
@@ -52,7 +52,10 @@ export interface OpenLeaderWork {
   readonly receiveBytesMax: number;
 }
 
-/** Here and below, a topic is its index in `open.topics`, and times are on the worker's monotonic clock. */
+/**
+ * Changes how many jobs of a topic the leader may send. In this and the following messages, `topic`
+ * is an index into the worker's topic list, and times are on the worker's monotonic clock.
+ */
 export interface TopicCredit {
   readonly topic: number;
   readonly change: number;

@@ -22,7 +22,7 @@ export class PendingAcknowledgements {
   #nextId = 1;
   #size = 0;
 
-  /** Acknowledgements of single jobs that have no outcome yet. */
+  /** The number of acknowledgements that the leader has not answered yet, counted per job. */
   get size(): number {
     return this.#size;
   }
@@ -38,7 +38,7 @@ export class PendingAcknowledgements {
     else this.#unsent.push([entry]);
   }
 
-  /** The content of the next message. */
+  /** Returns the acknowledgements for the next message to the leader, and marks them as sent. */
   take(): RangeAcknowledgement[] {
     return this.#unsent.splice(0, RANGES_MAX).map((range) => {
       const [{ job, action }] = range;
@@ -76,7 +76,7 @@ export class PendingAcknowledgements {
     for (const range of expired) this.#settle(range, failure);
   }
 
-  /** The stream has ended, so no answers will come. */
+  /** Fails the acknowledgements that are in flight. Call it when the stream to the leader has ended. */
   failSent(why: string): void {
     const ranges = [...this.#sent.values()];
     this.#sent.clear();
@@ -96,7 +96,10 @@ export class PendingAcknowledgements {
   }
 }
 
-/** Whether an acknowledgement extends a range. Actions are compared by identity: those without data are constants. */
+/**
+ * Whether an acknowledgement can be appended to `range`: it is for the next offset, with the same
+ * action. `===` is enough to compare actions, because those without a payload are shared constants.
+ */
 function continues(range: Range, { job, action }: Entry): boolean {
   const [first] = range;
   return (

@@ -5,8 +5,8 @@ import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
 const SUFFIX = '.redrive';
 
 /**
- * The transactional id of a queue's redrives, and the group that has their position. If it would be too
- * long, it has the beginning of the queue's name and a digest of the whole name.
+ * Returns the id with which a queue's dead letters are resent ("redriven"). It is used both as the
+ * transactional id and as the group that stores the progress. A long queue name is cut and hashed.
  */
 export function redriveId(queue: string): string {
   const whole = queue + SUFFIX;

@@ -19,7 +19,7 @@ import type { DeadLetter } from './dead-letter.ts';
 
 export const MARKS_SEPARATOR = ';';
 
-/** A filter is "=" and the id of an error, or "~" and a part of its text. */
+/** Selects dead letters by error: `=ID` matches the error with that id, and `~TEXT` any error containing TEXT. */
 export type ErrorFilter = string;
 
 export const matchesError = (filter: ErrorFilter, letter: DeadLetter): boolean =>
@@ -37,7 +37,7 @@ type Marks = readonly [runs: number[], filters: [ErrorFilter, number][]];
 export class RedrivePosition {
   readonly #topicId: string;
   #offset = 0;
-  /** The ranges of settled offsets. They are sorted, and do not touch each other. */
+  /** The offset ranges of dead letters that were resent or discarded. They are sorted, and never adjacent. */
   #runs: { from: number; end: number }[] = [];
   #filters = new Map<ErrorFilter, number>();
   #hasStoredMarks = false;
@@ -52,8 +52,10 @@ export class RedrivePosition {
     { offset, metadata }: StoredPosition = { offset: 0, metadata: '' },
     timeline: Timeline = firstTimeline(topicId),
   ) {
-    // Pick the id to store. Older clients recognise only the topic id, and other clusters only
-    // timeline ids. So use the topic id if it is also a timeline id, else the current timeline's.
+    // Choose the id that identifies the topic in the commit's metadata. Older clients recognise
+    // only the topic id. After a failover, the other cluster recognises only ids of timelines
+    // (branches of the topic's history). So store the topic id if it works for both, else the
+    // current timeline's id.
     this.#topicId = timeline.ancestors.some(({ id }) => id === topicId) ? topicId : timeline.id;
     const storedId = metadata && idsOf({ topicId, timeline }).find((id) => metadata.startsWith(id));
     if (storedId === undefined) return;
@@ -85,7 +87,7 @@ export class RedrivePosition {
     return false;
   }
 
-  /** Whether the dead letter at this offset is marked as resent or discarded. Marks by error filter are ignored. */
+  /** Whether this offset is recorded as resent or discarded. Entries that match by error text or id are not checked. */
   coversOffset(offset: number): boolean {
     return (
       offset < this.#offset || this.#runs.some(({ from, end }) => from <= offset && offset < end)

@@ -1,7 +1,7 @@
 /**
- * Decides where a redrive may write. A dead letter names its origin in headers, which any producer
- * can write, and the redrive has the rights of an operator. So where ACLs are enforced, a letter
- * goes only to a topic that its queue reads or that the operator has named. Others keep waiting.
+ * Decides to which topics dead letters may be resent ("redriven"). The target comes from a header
+ * that any producer can forge, and the write uses the operator's rights. So if ACLs are enforced,
+ * only topics that the queue reads or the operator names are allowed. Other dead letters stay put.
  */
 import type { DeadLetter } from './dead-letter.ts';
 
@@ -10,7 +10,7 @@ interface TopicCount {
   readonly count: number;
 }
 
-/** The most topics that a redrive lists as those to which it was not allowed to send dead letters back. */
+/** Dead letters that may not be resent are counted by target topic, for at most this many topics. */
 const WITHHELD_MAX = 100;
 
 export class RedriveTargets {
@@ -22,7 +22,7 @@ export class RedriveTargets {
     this.#allowed = allowed === 'all' ? undefined : new Set(allowed);
   }
 
-  /** Counts the letter, and returns whether it is sent. */
+  /** Returns whether the dead letter may be resent to its original topic, and counts it for the final report. */
   admit({ topic }: DeadLetter): boolean {
     const isAllowed = this.#allowed?.has(topic) ?? true;
     const counts = isAllowed ? this.#sent : this.#withheld;

@@ -1,6 +1,7 @@
 /**
- * One worker of a queue: a link to each leader, and the jobs that have arrived but are not started. The SDK uses it, and
- * so does a broker that works on behalf of a caller of `Queues.Work`.
+ * The state of one queue worker: a stream to each partition leader, and the prefetched jobs. The
+ * SDK uses this class, and so does a broker that fetches jobs for a plain gRPC client
+ * (`Queues.Work`).
  */
 import { ERRORS } from '@relevo/base/errors';
 import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
@@ -17,7 +18,7 @@ export interface SessionOptions {
   readonly memberId: string;
   readonly topics: readonly string[];
   readonly isPrioritized: boolean;
-  /** The index of the metadata log that the broker reported when this worker joined the group. */
+  /** The version of the cluster metadata (an index in the metadata log) when this worker joined the group. */
   readonly metadataIndex: number;
 }
 
@@ -36,7 +37,7 @@ export interface SessionDeps extends LinkDeps {
 export interface SessionOwner {
   /** Returns how many jobs the worker wants now. Call `demandChanged` after a change. */
   demand(): Demand;
-  /** A leader has answered, so `take` may have jobs. */
+  /** Called after each message from a leader, which may have delivered new jobs. */
   onHeard(): void;
   /** A leader cannot be reached. The session keeps trying. */
   onUnreachable?(): void;
@@ -47,7 +48,7 @@ export interface SessionOwner {
 const NO_DEMAND: Demand = { free: 0, prefetch: 0 };
 
 export class WorkSession {
-  /** Since when a partition has no leader that answers, in monotonic ms, and which one. */
+  /** Set while a partition has no reachable leader. `sinceMs` is monotonic, and `why` names the partition. */
   stall: { readonly sinceMs: number; readonly why: string } | undefined;
   readonly #options: SessionOptions;
   readonly #deps: SessionDeps;
@@ -55,7 +56,7 @@ export class WorkSession {
   readonly #links = new Set<LeaderLink>();
   /** The links that take jobs, by address. */
   readonly #active = new Map<string, LeaderLink>();
-  /** Addresses whose last link has failed. While there is a timer, they are not tried. */
+  /** The consecutive stream failures of each leader address. `timer` is the backoff before reconnecting. */
   readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
   #sources: readonly Source[] = [];
   /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
@@ -131,7 +132,7 @@ export class WorkSession {
     if (this.#links.size > 0) await new Promise<void>((resolve) => (this.#onLeft = resolve));
   }
 
-  /** Ends all streams at once. The leaders release the jobs after the grace period. */
+  /** Cancels all streams without releasing the jobs. Leaders release them after their disconnect grace period. */
   abort(why: string): void {
     this.stop();
     for (const link of this.#links) link.abort(why);
@@ -154,7 +155,8 @@ export class WorkSession {
     for (const link of this.#active.values()) unconfirmed += link.unconfirmed;
     const wanted = unconfirmed > WORKER_JOBS_MAX ? NO_DEMAND : this.#owner.demand();
     const demand = this.#mayPrefetch ? wanted : { ...wanted, prefetch: 0 };
-    // Keep up to twice the prefetch count, so that jobs are not returned whenever that count dips.
+    // Surplus prefetched jobs go back to the queue. Allow twice the prefetch target, because the
+    // target fluctuates, and each small drop would otherwise return jobs.
     const keptMax = demand.free + 2 * demand.prefetch;
     this.#keepOnly((job, index) => index < keptMax && canStart(job, nowMs));
     planCredit(this.#sources, demand, this.#buffer.length, nowMs);

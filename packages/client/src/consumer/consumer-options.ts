@@ -61,7 +61,7 @@ export interface ConsumedRecord<Key, Value> {
 export interface Gap extends TopicPartition {
   /** The next offset to read. */
   readonly from: number;
-  /** Where reading continues. */
+  /** The offset after the gap, at which reading continues. */
   readonly to: number;
 }
 
@@ -149,7 +149,7 @@ export interface ConsumerSettings {
   readonly isolation: Isolation;
   readonly rack: string;
   readonly bufferBytes: number;
-  /** Default: half of `bufferBytes`. */
+  /** The limit for the prefetched records of one partition. Default: half of `bufferBytes`. */
   readonly partitionBufferBytes?: number;
   readonly fetchBytes: number;
   /** What `fetchBytes` may grow to for a backlog on a fast link; 0 if the user has set it. */

@@ -121,7 +121,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     return Readable.from(this, { objectMode: true, highWaterMark: highWaterMarkOf(options) });
   }
 
-  /** Looks up the partitions. Resolves when all that is sent from now on will be read. The first read starts automatically. */
+  /** Starts the consumer; the first read does so too. Records produced after this resolves will not be missed. */
   async start(): Promise<void> {
     await this.#assigned();
     await poll(this.#deps.ports, {}, async () => {
@@ -168,8 +168,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   }
 
   /**
-   * The number of offsets after the position, also behind an open transaction, from the leader's last answer. Undefined if it
-   * is not known: before the first answer, and while the partition cannot be read.
+   * The high watermark of the last fetch response minus the consumer's position. Undefined before
+   * the first response, and while the partition cannot be read.
    */
   lag(partition: TopicPartition): number | undefined {
     const reader = this.#readerOrNone(partition);
@@ -394,7 +394,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     return found;
   }
 
-  /** Undefined: the consumer has not started, so the partition may still be added. */
+  /** Finds a partition's reader. Returns undefined before the start, and throws if the partition is not consumed. */
   #readerOrNone(wanted: TopicPartition): PartitionReader | undefined {
     const { topic, partition } = wanted;
     const isWanted = (other: TopicPartition): boolean =>

@@ -23,7 +23,7 @@ export interface DeadLetter extends TopicPartition {
   readonly handling?: { readonly group: string; readonly attempts: number } | undefined;
 }
 
-/** Dead letters wait for the cluster as long as the consumer does: a day, the longest delivery timeout. */
+/** One day, the maximum, so that writing a dead letter outlasts a cluster outage instead of failing the consumer. */
 const DELIVERY_TIMEOUT_MS = 86_400_000;
 const LOOKUP_TIMEOUT_MS = 10_000;
 const SETTINGS = {

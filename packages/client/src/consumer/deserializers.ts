@@ -8,11 +8,11 @@ export interface Deserializers<Key, Value> {
   readonly value: Serializer<never, Value>;
 }
 
-/** The default returns Buffers. Throws INVALID_ARGUMENT. */
+/** Returns the configured deserializers, or by default ones that return Buffers. Throws INVALID_ARGUMENT. */
 export function deserializersOf<Key, Value>(
   options: Pick<ReadingOptions<Key, Value>, 'key' | 'value' | 'serializers'>,
 ): Deserializers<Key, Value> {
-  // The type parameters default to the types of this serializer.
+  // The casts are safe: without a deserializer, `Key` and `Value` default to what `bytes` returns.
   const plain = bytes as Serializer<never, unknown>;
   const { key, value } = serializersOf(options, 'deserialize');
   return {

@@ -75,7 +75,7 @@ export class FetchChannel {
     return this.#window.bytes;
   }
 
-  /** The link has room for only one request at a time. */
+  /** Whether bandwidth is so low that only one fetch may be in flight. */
   get isNarrow(): boolean {
     return this.#window.isNarrow;
   }
@@ -100,9 +100,9 @@ export class FetchChannel {
   }
 
   /**
-   * The maximum wait of the next request. It ends together with that of the oldest request, so that their
-   * partitions can share the request after it. With many requests in flight it is short, to reduce their
-   * number. Undefined: the limit is reached, wait for an answer first.
+   * Returns the `maxWaitMs` for the next fetch, or undefined if too many are in flight. It is
+   * chosen to expire together with the oldest fetch, so that the partitions of both can then be
+   * merged into one request. With many fetches in flight, it is short, so that they merge sooner.
    */
   nextWaitMs(): number | undefined {
     const [oldest] = this.#sent.values();

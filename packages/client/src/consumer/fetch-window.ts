@@ -1,9 +1,9 @@
 /**
- * Fits the size of answers to the bandwidth. Heartbeats and pings share the connection, and wait behind
- * the records. If that takes seconds, the connection counts as dead, and the same records are fetched again.
+ * Adapts the fetch size to the bandwidth. Heartbeats and pings queue behind fetch responses on the
+ * same connection, so a response that takes seconds to transfer makes the connection look dead.
  *
- * The window shrinks only while answers are seen to arrive in parts, so a broker that waits or is far
- * away does not shrink it.
+ * The size shrinks only when a partly received response is observed. So long polls and high latency
+ * alone do not shrink it.
  */
 import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
 
@@ -22,9 +22,9 @@ export class FetchWindow {
   readonly #timers: Timers;
   readonly #bytesMax: number;
   #bytes: number;
-  /** How many checks have found the same answer incomplete. */
+  /** How many periodic checks have found the current fetch response only partly received. */
   #checks = 0;
-  /** Whether the last check has found an incomplete answer. */
+  /** Whether a fetch response was only partly received at the last periodic check. */
   #isBusy = false;
   #isFast = false;
   #timer: TimerHandle | undefined;
@@ -62,7 +62,7 @@ export class FetchWindow {
 
   answered(bytes: number, tookMs: number): void {
     this.#isFast = bytes >= this.#bytesMax / 4 && tookMs < FAST_MS;
-    // Adjust the fetch size only after large responses: small ones do not show the bandwidth.
+    // Adjust the fetch size only after a large response. A small one is fast at any bandwidth.
     if (this.#checks <= 1 && bytes >= this.#bytes / 4) {
       const wasQueued = this.#isBusy && tookMs > QUEUED_MS;
       this.#scale(wasQueued ? 1 / GROWTH : GROWTH);

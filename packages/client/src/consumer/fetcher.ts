@@ -60,10 +60,10 @@ const REQUESTS_WITH_DATA = 3;
 /** Minimum size limit of a request, even if the buffer is almost full. */
 const FETCH_BYTES_MIN = 64 * 1024;
 const GATHER_MS = 2;
-/** When an unreadable partition is reported first, and how often it is reported again. */
+/** How long a partition must be unreadable before that is first reported. */
 const STALL_REPORT_MS = 5_000;
 const STALL_REPEAT_MS = 30_000;
-/** The leader serves a partition for this long after its follower has failed. The time doubles with each failure in a row. */
+/** After a fetch from a follower fails, fetch from the leader for this long. It doubles with each failure in a row. */
 const LEADER_ONLY_MS = 1_000;
 const LEADER_ONLY_MS_MAX = 30_000;
 
@@ -140,7 +140,7 @@ export class Fetcher {
     for (const reader of this.#readers.values()) buffered += reader.bufferedBytes;
     const { bufferBytes, partitionBufferBytes } = this.#settings;
     if (buffered >= bufferBytes) return;
-    // A partition that nobody reads must not fill the whole buffer.
+    // Limit each partition's part of the buffer, so that an unread one cannot starve the others.
     const share = partitionBufferBytes ?? (this.#readers.size > 1 ? bufferBytes / 2 : bufferBytes);
     const byAddress = new Map<string, LedReader[]>();
     for (const reader of this.#readers.values()) {
@@ -309,7 +309,7 @@ export class Fetcher {
     }
   }
 
-  /** Notes how far the partition can be read. Each transaction that blocks it for long is reported once. */
+  /** Stores a partition's end offsets from a fetch response. Warns once if an open transaction blocks it for long. */
   #noteEnd(reader: PartitionReader, answer: FetchedPartition): void {
     const isCommitted = this.#settings.isolation === 'read_committed';
     const endOffset = isCommitted ? answer.lastStableOffset : answer.highWatermark;
@@ -358,7 +358,7 @@ export class Fetcher {
     this.pump();
   }
 
-  /** Stops reading from a follower that has left the ISR. If it is cut off, it cannot report that itself. */
+  /** Switches back to fetching from the leader if the metadata shows that our follower has left the ISR. */
   #onInSync({ topicId, partition, isr }: PartitionView): void {
     const reader = this.#readers.get(keyOf(topicId, partition));
     if (reader?.follower === undefined || isr.includes(reader.follower)) return;
@@ -389,7 +389,7 @@ export class Fetcher {
     if (nowMs < stall.tellMs) return;
     stall.tellMs = nowMs + STALL_REPEAT_MS;
     const forMs = Math.round(nowMs - stall.sinceMs);
-    // While the client is disconnected, it logs that once, and not for each partition.
+    // Skip the warning if the whole cluster is unreachable. The client logs that outage separately.
     if (this.#deps.metadata.contact.status.state === 'connected') {
       stall.isTold = true;
       logger.warn('partition cannot be read', { partition: reader.name, forMs, code, why });

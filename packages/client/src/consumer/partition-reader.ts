@@ -29,7 +29,7 @@ import type { StartPosition } from './consumer-options.ts';
 /** How often a corrupt batch is fetched again before it is an error. */
 const REFETCHES_MAX = 5;
 
-/** At most this many leader epochs are remembered. */
+/** The maximum length of the leader epoch history that a reader keeps to detect log truncation. */
 const EPOCHS_MAX = 64;
 
 export interface ReaderDeps {
@@ -73,7 +73,7 @@ export class PartitionReader {
   position: number | undefined;
   generation = 0;
   isPaused = false;
-  /** Like paused, but records are still fetched. */
+  /** While true, no records are returned to the consumer. Unlike with `isPaused`, fetching continues. */
   isHeld = false;
   /** Set while the current record is being handled as invalid, or waits for its schema; nothing after it is read. */
   burial: Promise<void> | undefined;
@@ -86,18 +86,18 @@ export class PartitionReader {
   /** The leader has named this follower to read from (KIP-392). */
   follower: BrokerId | undefined;
   followerFailuresInARow = 0;
-  /** The leader is asked not to name a follower before this time, in monotonic ms. */
+  /** Until this time (monotonic ms), fetch only from the leader, and not from a follower (KIP-392). */
   leaderOnlyUntilMs: number = -Infinity;
   /** Since when the partition cannot be read, and when to report that next, monotonic ms. */
   stall: { readonly sinceMs: number; why: string; tellMs: number; isTold: boolean } | undefined;
   /** From the leader's last answer: the last stable offset, or the high watermark with read_uncommitted. */
   endOffset = -1;
   highWatermark = -1;
-  /** Since when the open transaction that begins at `endOffset` has blocked the partition, in monotonic ms. */
+  /** Set while an open transaction blocks reading. `sinceMs` is monotonic; `isTold` means a warning was logged. */
   block: { readonly sinceMs: number; isTold: boolean } | undefined;
   /** Records from this offset on are not returned. */
   until: number = Infinity;
-  /** The offset at which a truncated log diverges, until the next seek. It may diverge even earlier (KIP-279). */
+  /** After a log truncation, the offset from which the leader's log is known to differ from the records we read. */
   divergence: number | undefined;
   bufferedBytes = 0;
   readonly #deps: ReaderDeps;
@@ -113,7 +113,7 @@ export class PartitionReader {
   #epochs: EpochStart[] = [];
   /** The fetch offset that was out of range. */
   #lostAt: number | undefined;
-  /** `#lostAt` was below the start of the log. */
+  /** Whether the last out-of-range fetch offset was below the log start offset, rather than beyond the log end. */
   #wasDeleted = false;
   /** Position of the last corrupt batch, and how often it was fetched again. */
   #damage: { readonly position: number; readonly times: number } | undefined;
@@ -171,9 +171,8 @@ export class PartitionReader {
   }
 
   /**
-   * The end of the common prefix of the fetched records and the leader's log. `leader`: the last epoch that
-   * both know, with its end offset in the leader's log. If it is older than all epochs known here, none of the
-   * fetched records is in the leader's log.
+   * Returns the offset at which the fetched records diverge from the leader's log. `leader` is the
+   * diverging epoch from the fetch response, with that epoch's end offset in the leader's log.
    */
   commonEnd(leader: { readonly epoch: number; readonly endOffset: number }): number {
     const at = this.#epochs.findLastIndex(({ epoch }) => epoch <= leader.epoch);
@@ -211,7 +210,7 @@ export class PartitionReader {
 
   /**
    * Seeks to `offset` and drops the fetched records. `lastEpoch` is the leader epoch of the record
-   * before it, with which the leader detects truncation. After a truncation, it is filled in here.
+   * before `offset`. The next fetch sends it, so that the leader can detect a truncated log.
    */
   moveTo(offset: number, lastEpoch?: number): void {
     this.abandonFetch();
@@ -268,13 +267,14 @@ export class PartitionReader {
   resumeFetch(offset: number): { readonly from: number; readonly to: number } | undefined {
     const from = this.#lostAt;
     this.#lostAt = undefined;
-    // The old leader had deleted this offset, but the new one still has it, so continue there.
+    // Offset `from` was reported as deleted, but the current leader still has it, so skip nothing.
     if (from !== undefined && this.#wasDeleted && offset <= from) {
       this.fetchOffset = from;
       this.start = undefined;
       return undefined;
     }
-    // Starting, or going back: drop the fetched records.
+    // On the first start, or when moving to a lower offset, do a full seek, which clears the
+    // buffer.
     if (from === undefined || offset < from) this.moveTo(offset);
     else {
       this.fetchOffset = offset;
@@ -304,10 +304,12 @@ export class PartitionReader {
         if (!complete) break;
         const header = readBatchHeader(bytes, at);
         const { nextOffset, baseOffset, partitionLeaderEpoch } = header;
-        // A gap that compaction has left has the epoch of the batch after it.
+        // If compaction has removed the offsets just before this batch, assign them to its epoch
+        // too.
         this.#noteEpoch(partitionLeaderEpoch, Math.min(baseOffset, next));
         next = Math.max(next, nextOffset);
-        // A corrupt batch may look like a transaction marker, so let `load` reach and report it.
+        // Do not skip a corrupt batch, even if it looks like a transaction marker: it must be
+        // reported.
         if (filter.isVisible(header) || !this.#isIntact(bytes, slice)) this.#visibleEnd = next;
         end = at + sizeInBytes;
       }

@@ -60,9 +60,8 @@ export interface PartitionSetEvents {
   readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
   /** Resolves when handlers have finished all records taken from this partition. Undefined if none is unfinished. */
   readonly untilHandled?: (reader: PartitionReader) => Promise<void> | undefined;
-  /** A read has found no record. Positions may have moved past skipped batches. */
+  /** Called when a read finds no record. It may still have advanced positions past markers and aborted batches. */
   readonly onEmpty?: () => void;
-  /** Records have arrived. */
   readonly onData?: () => void;
   /** Reading has stopped with this error. */
   onFailed(error: RelevoError): void;
@@ -136,7 +135,7 @@ export class PartitionSet<Key, Value> {
     return this.#readers.find((reader) => reader.topic === topic && reader.partition === partition);
   }
 
-  /** The error that has stopped reading, if any. This is a method, because any read can change the result. */
+  /** Returns the error that has stopped reading, if any. */
   failure(): RelevoError | undefined {
     return this.#failure?.error;
   }
@@ -147,7 +146,7 @@ export class PartitionSet<Key, Value> {
     if (this.#hasEnded) throw closedError('the consumer');
   }
 
-  /** All unread offsets. Undefined: not known, for example because the partition cannot be read at the moment. */
+  /** The number of unread offsets up to the high watermark; undefined if that is currently unknown. */
   lag(reader: PartitionReader): number | undefined {
     const readable = this.readableLag(reader);
     return readable === undefined ? undefined : readable + reader.blocked;
@@ -194,12 +193,12 @@ export class PartitionSet<Key, Value> {
     this.#waiting.end(error);
   }
 
-  /** Fails the waiting reads. Later ones can succeed. */
+  /** Rejects the reads that are waiting for records now, without making future reads fail. */
   failWaiting(error: RelevoError): void {
     this.#waiting.end(error);
   }
 
-  /** The partition is read as soon as `resolveStarts` is called for it, or it is moved to an offset. */
+  /** Adds a partition. Fetching begins only after `resolveStarts` or `moveTo` has given it a start offset. */
   add(
     topic: { readonly name: string; readonly topicId: string },
     partition: number,
@@ -242,7 +241,7 @@ export class PartitionSet<Key, Value> {
     if (!isPaused) this.release(readers);
   }
 
-  /** Continues with partitions that are not paused or held any more. */
+  /** Resumes fetching and returning the records of these partitions, after they were unpaused. */
   release(readers: readonly PartitionReader[]): void {
     for (const reader of readers) this.#queue(reader);
     this.#fetcher.pump();
@@ -256,7 +255,7 @@ export class PartitionSet<Key, Value> {
 
   // -------------------------------------------------------------------------------------------- reads
 
-  /** Resolves with what `take` returns, as soon as there are records for it. */
+  /** Calls `take` now, and again whenever records arrive. Resolves with its first result that is not undefined. */
   next<Item>(take: () => Item | undefined): Promise<IteratorResult<Item, undefined>> {
     let value: Item | undefined;
     try {
@@ -372,7 +371,7 @@ export class PartitionSet<Key, Value> {
         offset: view.offset,
         timestamp: view.timestamp,
         leaderEpoch,
-        // Views into a Buffer are Buffers.
+        // The casts are safe, because key and value are subarrays of a Buffer.
         key: this.#key.deserialize(view.key as Buffer | null),
         value: this.#value.deserialize(view.value as Buffer | null),
         headers: view.headers,
@@ -410,10 +409,10 @@ export class PartitionSet<Key, Value> {
     else this.#suspend(reader, burial, 'skip');
   }
 
-  /** Reads nothing of the partition until `work` is done. `after` says what then happens to the current record. */
+  /** Pauses a partition until `work` resolves. Its current record is then skipped or read again, as `after` says. */
   #suspend(reader: PartitionReader, work: Promise<void>, after: 'skip' | 'repeat'): void {
     reader.burial = work;
-    // A seek, a failure and the end of the consumer end the wait too.
+    // Ignore the outcome of `work` if the consumer has seeked, failed or closed in the meantime.
     const isOver = (): boolean => reader.burial !== work;
     work.then(
       () => {
@@ -481,7 +480,8 @@ export class PartitionSet<Key, Value> {
       this.#options.onGap?.({ topic, partition, ...gap });
     }
     this.#fetcher.pump();
-    // The start is already at the requested end offset, so wake the reads that wait for records.
+    // The start offset is at or past the `until` option, so let waiting reads see that they are
+    // done.
     if (offset >= reader.until) {
       if (!reader.hasData) reader.moveTo(offset);
       this.serve();
@@ -498,7 +498,7 @@ export class PartitionSet<Key, Value> {
     this.resolveStarts([reader]);
   }
 
-  /** Handles log truncation. It is reported only if the application got lost records; else they are refetched. */
+  /** Handles a truncated log. If the application has not yet seen any truncated record, it just fetches again. */
   #onDiverging(reader: PartitionReader, from: EpochEnd): void {
     const { topic, partition, name, position } = reader;
     const divergence = reader.commonEnd(from);

@@ -54,7 +54,7 @@ export class WaitingReads {
     if (error !== undefined) this.end(error);
   }
 
-  /** Rejects the waiting reads. If `serve` is running, it does so itself, after completing the current read. */
+  /** Rejects the waiting reads. During `serve` it does nothing, because `serve` checks for a failure itself. */
   fail(error: RelevoError): void {
     if (!this.#isServing) this.end(error);
   }

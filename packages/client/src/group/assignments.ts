@@ -1,6 +1,6 @@
 /**
- * The partitions of a consumer in a group: starts to read what the membership says, finishes and commits what it gives up,
- * and drops what is lost.
+ * Manages the partitions of a group consumer. It starts reading assigned partitions, finishes and
+ * commits the records of revoked ones, and drops lost ones.
  */
 import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
@@ -35,13 +35,13 @@ export interface AssignmentEvents {
   onRenewed(slow: ReadonlySet<object>): void;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
-  /** What handlers and loops work on at the moment. */
+  /** Returns the records that the application is processing right now. */
   busy?(): readonly BusyRecords[];
 }
 
 type Listeners = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevoked' | 'onLost'>;
 
-/** Unfinished records are given up after this fraction of the rebalance timeout, before the member is evicted. */
+/** In a revocation, wait for unfinished records only for this fraction of the rebalance timeout, to avoid eviction. */
 const FINISH_PART = 0.9;
 const TOPIC_WAIT_MS = 1_000;
 const TOPIC_TIMEOUT_MS = 10_000;
@@ -62,9 +62,9 @@ export class Assignments<Key, Value> {
   readonly #events: AssignmentEvents;
   readonly #ownerships = new Map<PartitionReader, Ownership>();
   readonly #earlier = new EarlierRecords();
-  /** Partitions of each topic when the consumer joined, by topic id: a topic can be deleted and created again. */
+  /** The partition count of each topic at the time when the consumer joined, by topic id. */
   #countsAtStart: ReadonlyMap<string, number> = new Map();
-  /** Resolves when `end` has finished and committed the current records. */
+  /** Resolves during closing, once the records in progress are processed and their offsets are committed. */
   readonly #finished = deferred<void>();
   #givingUp: Promise<void> = Promise.resolve();
   /** Start offsets that must be committed before their partitions are read. */
@@ -133,7 +133,7 @@ export class Assignments<Key, Value> {
           return Array.from({ length }, (_, partition) => ({ topicId, topic, partition }));
         })
         .filter((each) => {
-          // Skip other members' partitions that start at a timestamp: that offset is not committed.
+          // Do not wait for another member's start at a timestamp: it may never commit that offset.
           const start = this.#startOf(each);
           return start === 'latest' || (mayBeEnd(start) && this.find(each) !== undefined);
         });
@@ -244,8 +244,8 @@ export class Assignments<Key, Value> {
   }
 
   /**
-   * Finishes and commits the current records, and leaves the group. `isAborted`: handlers are told to stop. `isLoopBusy`: a loop
-   * cannot be told to stop, so it gets as much time as in a revocation.
+   * Waits for the records in progress, commits, and leaves the group. `isAborted` aborts the
+   * handlers' signals. With `isLoopBusy`, a for-await loop gets nearly the rebalance timeout.
    */
   async end({ isAborted, isLoopBusy }: { isAborted: boolean; isLoopBusy: boolean }): Promise<void> {
     this.#isEnding = true;
@@ -307,8 +307,8 @@ export class Assignments<Key, Value> {
   }
 
   /**
-   * Commits where a partition starts that has no committed offset, before anything is read. Otherwise the next member that
-   * gets the partition could start later, and the records between would be skipped.
+   * Commits the start offset of a partition that has no committed offset yet. Otherwise, after a
+   * rebalance, its next owner would start at a newer log end and skip the records in between.
    */
   async keepStart(reader: PartitionReader, offset: number): Promise<void> {
     const ownership = this.#ownerships.get(reader);
@@ -356,7 +356,7 @@ export class Assignments<Key, Value> {
         const failure = callError('the offsets of new partitions', error);
         const isOpen = ownerships.some((ownership) => ownership.isOpen);
         if (!isOpen || !(failure.retriable || isFenced(failure))) throw failure;
-        // If the member was removed, the next heartbeat says so, and the partitions are lost.
+        // Retry even if fenced: the next heartbeat then drops the partitions, which ends this loop.
         await sleepUnlessAborted(this.#deps.ports.timers, FETCH_AGAIN_MS);
       }
     }
@@ -425,7 +425,8 @@ export class Assignments<Key, Value> {
       wanted.has(partitionName(topicId, partition)),
     );
     if (this.#isEnding) {
-      // `end` is finishing these partitions' records. Until then, no other member may get them.
+      // The consumer is closing. Keep the partitions until it has finished their records in
+      // progress.
       const endMs = this.#deps.ports.clock.monotonicMs() + this.#revocationMs;
       await this.#isDone(this.#finished.promise, endMs);
       for (const ownership of ownerships) {

@@ -37,14 +37,14 @@ export interface LinkDeps {
   readonly deadline?: CloseDeadline;
 }
 
-/** How the stream to the coordinator ended. With `cut`, the coordinator may think that the member ended it. */
+/** How the stream to the coordinator ended. `cut` means that the coordinator may see the member as disconnected. */
 export type LinkEnd = 'cut' | 'ended by the coordinator';
 
 export interface LinkEvents {
   /** Called for each new stream. Its first message must be a heartbeat with the member's full state. */
   onOpened(): void;
   onEnded(how: LinkEnd): void;
-  /** Called when the group moves to a broker that this member has not contacted since it last got an answer. */
+  /** Called when the coordinator changes to a broker that this member has not already tried during this outage. */
   onNewCoordinator(): void;
   /** The coordinator asks for a heartbeat. */
   onNotice(): void;
@@ -57,7 +57,7 @@ type AnswerHandler = (answer: MemberResponse | undefined) => void;
 
 const SEARCH_TIMEOUT_MS = 5_000;
 const CALL_TIMEOUT_MS = 5_000;
-/** When to report first that there is no coordinator, and how often to repeat that. */
+/** How long the coordinator must be unreachable before the first warning is logged. */
 const REPORT_MS = 5_000;
 const REPORT_AGAIN_MS = 30_000;
 
@@ -103,7 +103,6 @@ export class CoordinatorLink {
     this.#retryTimer?.cancel();
     const stream = this.#stream;
     this.#stream = undefined;
-    // End the stream cleanly. The coordinator takes both an end and a cancel as the member's exit.
     stream?.end();
     stream?.cancel(new RpcError('CANCELLED', 'the consumer was closed'));
     this.#forgetAnswers();
@@ -125,7 +124,7 @@ export class CoordinatorLink {
     await this.#nextStream.promise;
   }
 
-  /** Does nothing without a stream: `onOpened` tells when there is one. */
+  /** Sends a request to the coordinator. If no stream is open, `onAnswer` is called at once with undefined. */
   send(request: MemberRequestRequest, onAnswer: AnswerHandler): void {
     const stream = this.#stream;
     if (stream === undefined) {
@@ -144,21 +143,23 @@ export class CoordinatorLink {
     this.#renewals?.add({
       member,
       carry: (members, onAnswers) => {
-        // The stream has ended meanwhile. Do not use a new one, which may go to another broker.
+        // Give up if the stream ended while the renewal was queued: the coordinator may have
+        // changed.
         if (!this.#answers.has(correlationId)) return onAnswers([]);
         this.send({ case: 'renewal', value: { members } }, (answer) =>
           onAnswers(answer?.renewal?.members ?? []),
         );
       },
       done: (heartbeat) => {
-        // Ignore the renewal if this member's stream has ended: the coordinator may soon evict it.
+        // Ignore the response if this member has disconnected since, as it may soon be evicted
+        // anyway.
         if (this.#answers.delete(correlationId))
           onAnswer(heartbeat && memberResponse({ heartbeat }));
       },
     });
   }
 
-  /** A call outside of the stream. Rejects with an RpcError. */
+  /** Makes a unary gRPC call to the coordinator, separate from the member's stream. Rejects with an RpcError. */
   call<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
@@ -186,7 +187,7 @@ export class CoordinatorLink {
     this.#aloneSinceMs = undefined;
   }
 
-  /** Ends the stream, for example because the broker does not coordinate the group, and looks again. */
+  /** Cancels the stream, then looks up the group's coordinator again and reconnects. */
   reopen(why: string): void {
     const stream = this.#stream;
     if (stream === undefined) return;

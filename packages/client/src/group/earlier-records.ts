@@ -1,10 +1,10 @@
 /**
- * Which records this consumer got from partitions that it gave up or lost later. If it gets such a partition again, a handler
- * can still be working on one of them. Its commit would undo what other consumers have committed meanwhile.
+ * Remembers the offsets that this consumer returned before it lost a partition. If it gets the
+ * partition back, a late commit of such an offset is refused: it could undo other members' commits.
  */
 export interface OffsetRange {
   readonly from: number;
-  /** Exclusive. */
+  /** The offset after the last one in the range. */
   readonly to: number;
 }
 
@@ -16,11 +16,11 @@ interface OwnPartition {
   readonly reader: { readonly position: number | undefined };
 }
 
-/** Partitions that are remembered. The ones that were given up first are forgotten first. */
+/** The number of formerly owned partitions to remember. Beyond it, the oldest entry is dropped. */
 const PARTITIONS_MAX = 10_000;
 
 export class EarlierRecords {
-  /** The offsets that the application got, by partition name, so that they also match a re-created topic. */
+  /** For each formerly owned partition, by name, the range of offsets that were returned to the application. */
   readonly #ranges = new Map<string, OffsetRange>();
 
   /** Remembers the records that were returned from a partition that is now revoked or lost. */

@@ -61,9 +61,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   #running: Deferred<void> | undefined;
   #closing: Promise<void> | undefined;
   readonly #closed = deferred<void>();
-  /** Whether `close` stopped waiting for a busy for-await loop. That loop then ends only once closing is done. */
+  /** Whether `close` has resolved early, because a for-await loop was still processing a record. */
   #isClosingLate = false;
-  /** When to warn if the consumer still has neither a loop nor a handler, monotonic ms. */
+  /** The time (monotonic ms) at which to warn if the application still has not started to iterate or called `run`. */
   #unreadAtMs: number | undefined;
 
   /** Made by `Relevo.consumer`. */
@@ -237,7 +237,10 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return this.#assignments.find(partition)?.reader.position;
   }
 
-  /** The number of records that wait for a loop or a handler, also behind an open transaction; undefined if it is not known, or the consumer does not have the partition. */
+  /**
+   * The number of records up to the high watermark that the application has yet to process.
+   * Undefined if it is not known, or the consumer does not own the partition.
+   */
   lag(partition: TopicPartition): number | undefined {
     const ownership = this.#assignments.find(partition);
     if (ownership === undefined) return undefined;
@@ -248,10 +251,11 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   // --------------------------------------------------------------------------------------------- offsets
 
   /**
-   * Without arguments: commits everything that loops and streams have returned, including the current record, and what the
-   * handlers of `run` have finished in the partitions that this consumer still has. Otherwise these offsets; each is the next one
-   * to read. Rejects with FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID if a partition may belong to another consumer by now, or has
-   * since the record was returned. In `onAssigned`, `onRevoked` and `onLost`, a record that a loop still works on is left out.
+   * Commits `offsets`; each is the next offset to read. By default, it commits all records that
+   * for-await loops and streams have returned, and those that handlers of `run` have finished. That
+   * includes a loop's current record, except when called in `onAssigned`, `onRevoked` or `onLost`.
+   * Rejects with FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID if another consumer may have owned a
+   * partition since its record was returned.
    */
   async commit(offsets?: readonly GroupOffset[]): Promise<void> {
     if (offsets === undefined) {
@@ -289,8 +293,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
     const assignments = consumer.#assignments;
-    // Keep the partitions marked as busy, so that none is revoked before the transaction takes
-    // over.
+    // Block revocation of the partitions until the `OffsetSnapshot` exists, which then blocks it
+    // too.
     const { ownerships } = assignments;
     for (const ownership of ownerships) ownership.enter();
     if (!assignments.callbacks.isInside) for (const last of consumer.#lastReturned) last.finish();
@@ -299,7 +303,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return offsets;
   }
 
-  /** Gives `Processor` access to private state. It is static, and applications get only the instance type. */
+  /** Gives `Processor` access to private state. It is static so that it is hidden from the public instance type. */
   static assignmentsOf<Key, Value>(consumer: GroupConsumer<Key, Value>): Assignments<Key, Value> {
     return consumer.#assignments;
   }
@@ -319,11 +323,11 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   // --------------------------------------------------------------------------------------------- closing
 
   /**
-   * Finishes the current records, commits what was processed, and leaves the group. All loops end. This waits up to 30 s for the
-   * handlers of `run`, so do not wait for it in a handler.
+   * Finishes the current records, commits, leaves the group, and ends all for-await loops. It waits
+   * up to 30 s for the handlers of `run`, so do not await it in a handler.
    *
-   * A loop keeps its partitions until it has finished its record, within `rebalanceTimeoutMs`. If that takes more than 1 s, this
-   * resolves earlier, because the caller may be that loop. The end of the loop, and `closed`, wait for the rest.
+   * If a for-await loop is still on a record after 1 s, this resolves early, as that loop may be
+   * the caller. The loop has until `rebalanceTimeoutMs` to finish; await `closed` for the real end.
    */
   async close(): Promise<void> {
     this.#closing ??= this.#close(undefined);
@@ -381,7 +385,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     );
   }
 
-  /** An iterator that was abandoned without `return` looks the same as a busy one. */
+  /** Whether a for-await loop is processing a record. An iterator abandoned without `return()` also counts. */
   #isLoopBusy(): boolean {
     return [...this.#lastReturned].some(({ isBusy }) => isBusy);
   }

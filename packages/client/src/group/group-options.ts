@@ -80,7 +80,7 @@ export interface GroupConsumerOptions<Key, Value> extends ReadingOptions<Key, Va
    * the others keep theirs. Each instance needs an id of its own, for example the name of its pod.
    */
   readonly instanceId?: string;
-  /** `uniform`: the same number of partitions for each member. `range`: the same partitions of all topics. Default: uniform. */
+  /** `uniform` balances partition counts. `range` gives partition N of all topics to one member. Default: uniform. */
   readonly assignor?: 'uniform' | 'range';
   /**
    * How long this consumer may take to finish its current records and `onRevoked` when it has to give up partitions, 1 s to
@@ -183,7 +183,7 @@ export function groupSettings<Key, Value>(
   };
 }
 
-/** One expression in RE2's syntax that matches whole names. In JavaScript, a match of a part is enough. */
+/** Joins the patterns into one RE2 expression. It is wrapped in `.*`, because brokers match the whole topic name. */
 function patternOf(patterns: readonly RegExp[]): string {
   if (patterns.length === 0) return '';
   const parts = patterns.map((pattern) =>

@@ -1,8 +1,9 @@
 /**
- * Waits until a group will read all that is written from now on.
+ * Waits until a group is certain to read all records produced from now on.
  *
- * A partition without a committed offset may start at the end of its log. Its first owner looks that end up and commits it,
- * and what is written before is skipped. That owner may be another member, so the committed offsets have to tell.
+ * With `from: 'latest'`, a partition's first owner looks up the log end and commits it, skipping
+ * all earlier records. That owner may be another member, so this polls the group's committed
+ * offsets.
  */
 import { partitionName } from '@relevo/base/ids';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
@@ -14,7 +15,7 @@ import type { TopicPartition } from '../topic-partition.ts';
 import { poll } from '../waiting.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 
-/** How long to wait for other members. Those with other options, or with another client, may never commit. */
+/** How long to wait for other members to commit their start offsets. Other kinds of clients may never do so. */
 const OTHERS_WAIT_MS = 5_000;
 
 interface GroupStartDeps {

@@ -1,21 +1,21 @@
 import { Readable } from 'node:stream';
 
 /**
- * The records of an iterator as a stream. It reads nothing ahead: a record is processed when the next one is read, so one
- * that waits in a buffer would count as processed too early, and could belong to another consumer when it is returned.
+ * Wraps a group consumer's iterator in a stream without read-ahead. The iterator marks a record as
+ * processed when the next is requested, so buffered records would be committed too early.
  */
 export class GroupStream<Item> extends Readable {
   readonly #items: AsyncIterator<Item>;
   readonly #isOurs: () => boolean;
 
-  /** `isOurs`: whether the item that the iterator returned last may still be processed. */
+  /** `isOurs` returns whether the consumer still owns the partition of the iterator's latest item. */
   constructor(items: AsyncIterator<Item>, isOurs: () => boolean) {
     super({ objectMode: true, highWaterMark: 0 });
     this.#items = items;
     this.#isOurs = isOurs;
   }
 
-  /** Drops a buffered record whose partition was lost. One can be buffered if the stream paused during a fetch. */
+  /** Like `Readable.read`, but skips a buffered record if the consumer has lost its partition in the meantime. */
   override read(size?: number): unknown {
     for (;;) {
       const item: unknown = super.read(size);

@@ -6,7 +6,7 @@ import { Fifo } from '@relevo/base/fifo';
 
 interface Lane<Item> {
   readonly name: string;
-  /** False: the next items need not wait for the current work. */
+  /** Whether the items must be processed one after the other. If false, they can run concurrently. */
   readonly isOrdered: boolean;
   readonly items: Fifo<Item>;
 }
@@ -19,7 +19,7 @@ export interface Work<Item> {
 export class Lanes<Item> {
   /** Lanes with waiting items or current work. */
   readonly #lanes = new Map<string, Lane<Item>>();
-  /** Lanes with waiting items and without current work. */
+  /** The lanes (per-key or per-partition queues) whose next items can be started now. */
   readonly #ready = new Fifo<Lane<Item>>();
 
   /** The queue of items that the next call of `next` takes from; undefined if none is ready. */
@@ -39,7 +39,7 @@ export class Lanes<Item> {
     this.#ready.push(lane);
   }
 
-  /** The next items of a lane, at most `max`. Nothing else of an ordered lane is returned until `done`. */
+  /** Takes up to `max` items from the next ready queue. If it is ordered, it is blocked until `done` is called. */
   next(max: number): Work<Item> | undefined {
     const lane = this.#ready.shift();
     const first = lane?.items.shift();

@@ -9,8 +9,8 @@ interface Returned {
 }
 
 /**
- * What an iterator has returned last. It counts as processed when the next is asked for. When the loop ends instead, by
- * `break` or by an error, it does not count.
+ * The records that a consumer's iterator returned last. They are marked as processed when the
+ * application requests the next ones, but not if its loop exits by `break` or an error.
  */
 export class LastReturned {
   /** The records returned last. They are kept until the next read, so `commit` can see if their partition was lost. */
@@ -37,7 +37,7 @@ export class LastReturned {
     return !this.#isOver && this.#items.some(({ ownership }) => !ownership.isLost);
   }
 
-  /** What the loop works on, also in partitions that are lost. */
+  /** Returns the records that the for-await loop is processing, even if their partition has been lost. */
   busy(): BusyRecords[] {
     if (this.#isOver) return [];
     return this.#items.map(({ open, ...item }) => ({ ...item, id: open, offset: open.offset }));
@@ -60,7 +60,7 @@ export class LastReturned {
     this.abandon();
   }
 
-  /** Ends the work on the returned records without marking them as processed. */
+  /** Releases the last returned records without marking them as processed, so their offsets are not committed. */
   abandon(): void {
     if (this.#isOver) return;
     this.#isOver = true;

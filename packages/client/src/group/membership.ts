@@ -24,11 +24,11 @@ export interface Loss {
 }
 
 export interface MembershipEvents {
-  /** The partitions belong to this member from now on. */
+  /** Called when partitions have been assigned to this member. */
   onTaken(partitions: readonly GroupPartition[], reason: string): Promise<void>;
   /** Another member gets the partitions as soon as the promise is fulfilled. */
   onGivenUp(partitions: readonly GroupPartition[], reason: string): Promise<void>;
-  /** All partitions may belong to others by now. */
+  /** Called when the member has dropped out of the group, so other members may already own its partitions. */
   onLost(loss: Loss): void;
   /** Records can be returned again, after `mayRead` was false. */
   onRenewed(): void;
@@ -41,7 +41,7 @@ const INTERVAL_MIN_MS = 50;
 const INTERVAL_MAX_MS = 60_000;
 /** The heartbeat interval until the coordinator's first answer sets one. */
 const FIRST_INTERVAL_MS = 1_000;
-/** A coordinator that does not answer a new member for this long is given up. */
+/** If the coordinator does not answer a joining member within this time, the member reconnects. */
 const JOIN_TIMEOUT_MS = 5_000;
 /** How long a member tries to leave, even across a failover. Otherwise its partitions wait for the session timeout. */
 const LEAVE_TIMEOUT_MS = 3_000;
@@ -49,7 +49,7 @@ const LEAVE_TIMEOUT_MS = 3_000;
 const INSTANCE_WAIT_MS = 60_000;
 /** Refused heartbeats are retried quickly for this long, as in a failover. Then the backoff grows, to limit load. */
 const FAILOVER_MS = 2_000;
-/** When lasting refusals are logged first, and how often after that. */
+/** How long the coordinator must keep rejecting heartbeats before the first warning is logged. */
 const WARN_MS = 5_000;
 const WARN_AGAIN_MS = 30_000;
 
@@ -145,7 +145,7 @@ export class Membership {
     return false;
   }
 
-  /** Whether the process was blocked, and the answer to a heartbeat must show if it still has its partitions. */
+  /** Whether reading must wait for a heartbeat to confirm the assignment, because the event loop was blocked. */
   isUnsure(): boolean {
     return !this.mayRead() && !this.#isOver && this.#state.isMember;
   }
@@ -180,7 +180,7 @@ export class Membership {
     });
   }
 
-  /** Sends a heartbeat soon. `isRoutine`: nothing has changed, so a renewal can take its place. */
+  /** Sends a heartbeat soon. If `isRoutine` (it reports no change), it may be batched with those of other members. */
   #ask(isRoutine = false): void {
     if (this.#isOver) return;
     if (!this.#link.isOpen || this.#askedMs !== undefined) {
@@ -221,12 +221,14 @@ export class Membership {
       else this.#mustAsk = true;
       return;
     }
-    // The coordinator may have ignored what was in the heartbeat.
+    // The heartbeat was rejected, so the next one must carry the member's full state, not just
+    // changes.
     this.#mustTellAll = true;
     const { group } = this.#state.facts;
     const error = brokerError(`group "${group}"`, answer.error, answer.message);
     const wasJoining = round === this.#round && !this.#state.isMember;
-    // Joining creates a missing group, so the name belongs to another type of group.
+    // A join creates the group if needed, so this error means that a group of another type has the
+    // name.
     if (wasJoining && code === 'GROUP_ID_NOT_FOUND') this.#fail(error);
     else this.#onRefused(code, error);
   }
@@ -256,7 +258,7 @@ export class Membership {
     const isTaken = code === 'UNRELEASED_INSTANCE_ID';
     if (REMOVED.has(code)) this.#lose({ code, reason: error.message });
     else if (code === 'NOT_COORDINATOR') {
-      // Either this broker does not know yet that it was elected, or the metadata will name another one.
+      // Either our metadata is stale, or the broker has not yet learned that it is the coordinator.
       this.#deps.metadata.refresh();
     } else if (isTaken && nowMs - this.#refusedSinceMs < INSTANCE_WAIT_MS) {
       if (this.#refusedInARow === 1) {
@@ -280,7 +282,7 @@ export class Membership {
     this.#nextMs = nowMs + waitMs;
   }
 
-  /** Revokes and takes partitions, one step at a time, until the member has its target assignment. */
+  /** Gives up revoked partitions, then takes new ones, until the member owns what the coordinator has assigned. */
   async #takeSteps(): Promise<void> {
     if (this.#isStepping) return;
     this.#isStepping = true;

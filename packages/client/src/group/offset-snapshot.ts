@@ -1,6 +1,6 @@
 /**
- * The offsets that one transaction commits for a consumer. Until the transaction has ended, the consumer does not give up
- * their partitions. The snapshot becomes invalid if one of them is lost, or read again from its committed offset.
+ * The consumer offsets that one transaction commits. Revoking their partitions waits for the
+ * transaction to end. The snapshot becomes invalid if the consumer loses or rewinds one of them.
  */
 import { committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
@@ -37,9 +37,8 @@ export class OffsetSnapshot {
   readonly #dropped: string | undefined;
 
   /**
-   * `dropped` names a partition that was lost, revoked or rewound with uncommitted records; `check`
-   * then throws. `reachedIn` gives the offset to commit, by default the one after all processed
-   * records.
+   * Pass `dropped`, a partition name, if the consumer has lost or rewound uncommitted records
+   * there; the snapshot is then invalid. `reachedIn` returns the offset to commit for a partition.
    */
   constructor(
     group: string,

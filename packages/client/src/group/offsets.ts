@@ -38,7 +38,7 @@ export class GroupOffsets {
   readonly #group: string;
   readonly #ports: ClientPorts;
   readonly #membership: Membership;
-  /** One commit after the other, so that an old one that is repeated cannot undo a new one. */
+  /** The latest commit. Commits run one at a time, so that a retry cannot overwrite a newer offset. */
   #last: Promise<void> = Promise.resolve();
 
   constructor(group: string, ports: ClientPorts, membership: Membership) {
@@ -52,7 +52,8 @@ export class GroupOffsets {
    * UNKNOWN_TOPIC_OR_PARTITION if a topic was deleted. The offsets of other topics are committed then.
    */
   commit(offsets: readonly OwnOffset[]): Promise<void> {
-    // The coordinator refuses partitions that the member has given up since this epoch.
+    // Capture the member epoch now, so the commit is rejected if a partition is revoked while it
+    // waits.
     const { round, epoch } = this.#membership;
     const done = this.#last.then(async () => {
       let gone: RelevoError | undefined;
@@ -170,7 +171,7 @@ const unreachable = (group: string): RelevoError =>
     outcomeUnknown: true,
   });
 
-/** The error of a partition whose topic was deleted. */
+/** Whether an error means that the partition's topic was deleted. */
 export const isGone = (error: unknown): boolean =>
   error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
 

@@ -11,9 +11,9 @@ import type { OpenRecords, Reached } from './progress.ts';
 
 /** A partition of a consumer in a group. */
 export interface AssignedPartition extends TopicPartition {
-  /** Since when, ms since 1970 UTC. */
+  /** When the partition was assigned to this consumer, in ms since 1970 UTC. */
   readonly sinceMs: number;
-  /** Why the group gave it to this consumer, for people: "member a left". */
+  /** A human-readable reason why the partition was assigned to this consumer, such as "member a left". */
   readonly reason: string;
 }
 
@@ -35,13 +35,13 @@ export class Ownership implements AssignedPartition {
   isClosing = false;
   /** Whether the partition is lost, so that another consumer may already own it. */
   isLost = false;
-  /** How often a failed transaction has sent the reader back to the committed offset. */
+  /** How many times the partition was rewound to its committed offset after a failed transaction. */
   rewinds = 0;
-  /** Records were returned whose offsets no transaction or commit has taken yet. */
+  /** Whether the application has received records since offsets were last collected for a commit or transaction. */
   hasNewRecords = false;
   readonly progress: Progress = new Progress();
   #firstReturned = Infinity;
-  /** The highest position before a seek. */
+  /** The highest read position that the partition had reached before any seek or rewind. */
   #highest = 0;
   #atWork = 0;
   #idle: Deferred<void> | undefined;
@@ -83,11 +83,11 @@ export class Ownership implements AssignedPartition {
     return this.#firstReturned < to ? { from: this.#firstReturned, to } : undefined;
   }
 
-  /** These records were taken from the reader, and are or will be processed. */
+  /** Starts tracking the records from `offset` as in progress. Commits stay below them until they are finished. */
   open(offset: number): OpenRecords {
     this.#firstReturned = Math.min(this.#firstReturned, offset);
     this.hasNewRecords = true;
-    // Do not use the previous record's epoch: transaction markers of later epochs may follow it.
+    // Look up the leader epoch of `offset - 1`, which may be a transaction marker and not a record.
     return this.progress.open(offset, this.reader.epochBefore(offset) ?? -1);
   }
 
@@ -100,7 +100,7 @@ export class Ownership implements AssignedPartition {
     this.#highest = Math.max(this.#highest, this.reader.position ?? 0);
     this.committedByHand = 0;
     this.progress.drop();
-    // Lift the read-ahead pause here. A finishing record normally does, but all were just dropped.
+    // If the partition was paused for having too many unfinished records, resume it: none are left.
     this.reader.isHeld = false;
   }
 
@@ -112,7 +112,7 @@ export class Ownership implements AssignedPartition {
     return this.progress.reached(end);
   }
 
-  /** The application works on a record. */
+  /** Marks the partition as in use by the application. A revocation waits for the matching `leave`. */
   enter(): void {
     this.#atWork++;
   }
@@ -133,7 +133,7 @@ export class Ownership implements AssignedPartition {
     return this.#idle.promise;
   }
 
-  /** Tells the application to stop. */
+  /** Aborts the signal that the handlers of this partition's records have received. */
   abort(): void {
     this.#abort.abort();
   }

@@ -10,10 +10,10 @@ import type { Deferred } from '../waiting.ts';
 export interface OpenRecords {
   /** The offset of the first record. */
   readonly offset: number;
-  /** Leader epoch of the offset before it; -1: unknown. */
+  /** The leader epoch at `offset - 1`, or -1 if it is unknown. */
   readonly epochBefore: number;
   isFinished: boolean;
-  /** The handler has failed, or hangs. */
+  /** Whether the handler of these records hangs or has failed. */
   isStuck: boolean;
   /** The bytes that are freed once these records and all earlier ones are processed. */
   bytes: number;
@@ -24,14 +24,14 @@ export interface OpenRecords {
 export interface Reached {
   /** The next offset to read. */
   readonly offset: number;
-  /** Leader epoch of the record before it; -1: unknown. */
+  /** The leader epoch at `offset - 1`, or -1 if it is unknown. */
   readonly leaderEpoch: number;
 }
 
 export class Progress {
-  /** The records that were handed out and cannot be committed yet, in the order of their offsets. */
+  /** The records passed to the application, in offset order, starting with the oldest unfinished one. */
   readonly #open = new Fifo<OpenRecords>();
-  /** The memory of the open records, as reported through `addBytes`. */
+  /** The memory used by the records that were read but cannot be committed yet. */
   bytes = 0;
   stuckCount = 0;
   unfinishedCount = 0;
@@ -60,7 +60,7 @@ export class Progress {
     return records;
   }
 
-  /** Adds `bytes` to the memory in use. They are subtracted once all records handed out so far are processed. */
+  /** Counts `bytes` as memory used by the newest records, until they and all earlier ones are processed. */
   addBytes(bytes: number): void {
     const last = this.#open.last();
     if (last === undefined) return;
@@ -88,7 +88,7 @@ export class Progress {
     return this.#open.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
   }
 
-  /** Discards all open records, so that they are not processed. */
+  /** Marks all tracked records as dropped, so that no handler starts on them, and resets the counters. */
   drop(): void {
     for (const records of this.#open.clear()) records.isDropped = true;
     this.bytes = 0;

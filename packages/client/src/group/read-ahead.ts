@@ -1,9 +1,9 @@
 /**
- * Decides how many records of a partition `run` takes beyond the first unfinished one.
+ * Limits how far `consumer.run` reads past a partition's oldest unfinished record. The limit is
+ * small, because those records cannot be committed yet, and are processed again after a rebalance.
  *
- * The window is small, because what is finished in it is handled again if the partition moves. It grows to fill batches, and
- * while a record is stuck, so that other keys go on. Both end at `aheadBytes`. Finished records count too, because those that wait
- * between them keep their fetched bytes in memory.
+ * It grows, up to `aheadBytes` of memory, to fill batches or to let other keys overtake a stuck
+ * record. Finished records count too, as they share fetch buffers with unfinished ones.
  */
 import type { Ports } from '@relevo/base/ports';
 import type { RecordView } from '@relevo/record/records';
@@ -61,7 +61,7 @@ export class ReadAhead {
     if (ownership.openCount >= this.#limitOf(ownership)) ownership.reader.isHeld = true;
   }
 
-  /** Resumes a partition that was paused at its read-ahead limit, once it is down to half. True if it resumed. */
+  /** Resumes a partition that had read too far ahead, once its backlog is half the limit. Returns true if it did. */
   review(ownership: Ownership): boolean {
     this.#bytes = undefined;
     const { reader } = ownership;
@@ -81,8 +81,9 @@ export class ReadAhead {
   }
 
   #limitOf({ progress: { stuckCount } }: Ownership): number {
-    // Read past stuck records, so that other keys proceed. But if very many are stuck, the cause is
-    // probably an outage, and further records would only use up their retries.
+    // While a record's handler hangs or fails, keep reading, so that other keys proceed. But if
+    // very many do, the cause is probably an outage, and further records would only use up their
+    // retries.
     const isOvertaking = this.#mayOvertake && stuckCount > 0 && stuckCount < this.#window;
     const wanted = isOvertaking ? Infinity : this.#window;
     return wanted === this.#recordsMin || this.hasMemory ? wanted : this.#recordsMin;

@@ -35,7 +35,7 @@ export interface RunnerHost<Key, Value> {
   readonly closed: Promise<void>;
   readonly partitions: PartitionSet<Key, Value>;
   ownershipOf(reader: PartitionReader): Ownership;
-  /** Whether handlers may start. After returning false, the host must call `pump` when they may again. */
+  /** Whether handlers may start. When this turns true again, the consumer must call `Runner.pump`. */
   mayRead(): boolean;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
@@ -65,7 +65,7 @@ interface Failure<Key, Value> {
   readonly error: string;
 }
 
-/** A record that is still tried after this many failures is logged. By default it has failed for good by then. */
+/** A warning is logged when a record has failed this many times and will be retried again. */
 const FAILURES_BEFORE_WARNING = 5;
 
 export class Runner<Key, Value> {
@@ -75,14 +75,14 @@ export class Runner<Key, Value> {
   readonly #host: RunnerHost<Key, Value>;
   readonly #letters: DeadLetters;
   readonly #lanes = new Lanes<Task<Key, Value>>();
-  /** Jobs whose backoff or pause is over. */
+  /** Handler calls that are ready to run, because their retry backoff has ended or their partition was resumed. */
   readonly #again = new Fifo<Job<Key, Value>>();
-  /** Jobs that wait until their partition is resumed. Their lanes wait too. */
+  /** The postponed handler calls of each paused partition. */
   readonly #paused = new Map<Ownership, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
   readonly #ahead: ReadAhead;
   readonly #failing = new Map<Job<Key, Value>, Failure<Key, Value>>();
-  /** The tasks of each running handler. Slots are reused, which is cheaper for each record than a Set. */
+  /** The records of each running handler; undefined marks a free slot. This is faster than a Set. */
   readonly #slots: (readonly Task<Key, Value>[] | undefined)[] = [];
   readonly #freeSlots: number[] = [];
   #running = 0;
@@ -124,7 +124,7 @@ export class Runner<Key, Value> {
     }
   }
 
-  /** Marks the records of slow handlers as stuck, so other keys may read past them. Call it after each heartbeat. */
+  /** Marks the records in `slow` as stuck, which lets the runner read further ahead and process other keys. */
   review(slow: ReadonlySet<object>): void {
     for (const tasks of this.#slots) {
       if (tasks?.[0] !== undefined && slow.has(tasks[0].record)) this.#markStuck(tasks);
@@ -145,7 +145,7 @@ export class Runner<Key, Value> {
     return troubles;
   }
 
-  /** Requeues the work of partitions that were resumed, and of revoked ones, whose work is then discarded. */
+  /** Requeues the handler calls postponed by `pause`, if their partition has since been resumed or revoked. */
   resume(): void {
     for (const [ownership, jobs] of this.#paused) {
       if (ownership.isOpen && ownership.reader.isPaused) continue;
@@ -155,7 +155,7 @@ export class Runner<Key, Value> {
     this.pump();
   }
 
-  /** What the handlers work on. Lost partitions count too, because their handlers still keep others from starting. */
+  /** Returns the records of all running handlers, even those whose partition the consumer has lost. */
   busy(): BusyRecords[] {
     return this.#slots.flatMap((tasks = []) => {
       const [first, last] = [tasks[0], tasks.at(-1)];
@@ -200,13 +200,14 @@ export class Runner<Key, Value> {
     if (this.#isPulling) return;
     this.#isPulling = true;
     this.#host.partitions
-      // 0 ends the wait without new records, so that those already queued reach their handler.
+      // If no record is new but a queued batch is ready, return 0 to stop waiting and run its
+      // handler.
       .next(() => this.#pullBatch() ?? (this.#fillBatch() ? 0 : undefined))
       .then(
         ({ done }) => {
           this.#isPulling = false;
-          // `resume` also clears paused work of an earlier assignment, which would block new
-          // records.
+          // Start handlers with `resume`, not `pump`. It also discards the postponed calls of
+          // partitions that were paused and then revoked, which would block newer records.
           if (done !== true) this.resume();
         },
         // The consumer has failed, and reports the error itself.
@@ -214,15 +215,15 @@ export class Runner<Key, Value> {
       );
   }
 
-  /** Returns how many records it has put into lanes. */
+  /** Moves one batch of fetched records into the handlers' queues. Returns their count, or undefined if none. */
   #pullBatch(): number | undefined {
     const tasks = this.#host.partitions.takeBatch(
       (record, reader, view): Task<Key, Value> => {
         const ownership = this.#host.ownershipOf(reader);
         const open = ownership.open(record.offset);
-        // Views into a Buffer are Buffers.
+        // The cast is safe, because key and value are subarrays of a Buffer.
         const { key, value } = view as { key: Buffer | null; value: Buffer | null };
-        // A decoded record lacks the headers with schema ids, which its dead letter needs.
+        // Keep the raw headers for a possible dead letter: decoding removes those with schema ids.
         const { headers } = this.#deps.decoderOf === undefined ? record : view;
         return { ownership, open, record, key, value, headers };
       },
@@ -247,7 +248,7 @@ export class Runner<Key, Value> {
     else this.#lanes.add(ownership.name, task, by === 'partition');
   }
 
-  /** Gathers records for the next handler call. False if there are none, or more are still being decompressed. */
+  /** Queues more fetched records for the next handler call, up to `batchRecords`. Returns whether it can start. */
   #fillBatch(): boolean {
     const tasks = this.#lanes.upcoming;
     if (tasks === undefined) return false;
@@ -261,7 +262,7 @@ export class Runner<Key, Value> {
       if (reader.isDecompressing) return false;
       break;
     }
-    // A deserializer may have failed the consumer, or taken longer than its lease.
+    // Check again: the user's deserializer may have thrown, or blocked until the session expired.
     return !this.#isOver && this.#host.mayRead();
   }
 
@@ -323,7 +324,7 @@ export class Runner<Key, Value> {
     }
   }
 
-  /** Handles a failed attempt. Returns true if the records were dead-lettered; false if retried or revoked. */
+  /** Handles a handler's error, by retrying or dead-lettering its records. Returns true if they were dead-lettered. */
   async #isBuried(
     job: Job<Key, Value>,
     tasks: readonly Task<Key, Value>[],

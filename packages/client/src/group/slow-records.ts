@@ -1,6 +1,6 @@
 /**
- * Warns of records that the application does not finish. Brokers see only commits, so they cannot tell such a record from
- * those that wait for it in other partitions. The check runs every few seconds, so records need no timer or timestamp.
+ * Logs which record the application is stuck on; brokers see only that commits have stopped. It
+ * samples the records in progress every few seconds, which is cheaper than a timer per record.
  */
 import type { Ports } from '@relevo/base/ports';
 import type { HandlerTrouble } from '../handlers/handler-state.ts';
@@ -24,7 +24,7 @@ export class SlowRecords {
   hasTimeout = false;
   readonly #group: string;
   readonly #ports: Pick<Ports, 'clock' | 'logger'>;
-  /** When each piece of work was first seen. */
+  /** When a periodic check first found each record or batch being processed, in monotonic ms. */
   readonly #sinceMs = new WeakMap<object, number>();
   readonly #logged = new WeakSet<object>();
 
@@ -33,7 +33,7 @@ export class SlowRecords {
     this.#ports = ports;
   }
 
-  /** Returns the ids of the work that is slow. */
+  /** Warns of records that have been in progress for at least `SLOW_MS`, and returns their ids. */
   check(busy: readonly BusyRecords<TopicPartition>[]): ReadonlySet<object> {
     const slow = busy.filter(({ id }) => this.#busyMs(id) >= SLOW_MS);
     for (const { id, ownership, offset, lastOffset } of slow) {

@@ -1,4 +1,4 @@
-/** What the handlers or loops of a reader are doing. */
+/** Types that describe, for health checks, how the application's processing of records is going. */
 import type { TopicPartition } from '../topic-partition.ts';
 
 export interface HandlerState {
@@ -9,7 +9,7 @@ export interface HandlerState {
 
 /** A record on which the application makes no progress. */
 export interface HandlerTrouble extends TopicPartition {
-  /** `holding`: the record is stuck and the read-ahead limit is reached, so its whole partition waits. */
+  /** `holding` means that this unfinished record blocks its whole partition, as the read-ahead limit is reached. */
   readonly kind: 'hanging' | 'failing' | 'holding';
   readonly offset: number;
   readonly forMs: number;

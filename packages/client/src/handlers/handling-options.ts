@@ -5,8 +5,8 @@ import type { NamesOf } from '../options.ts';
 /** What a handler knows besides the records. */
 export interface HandlerContext {
   /**
-   * Aborted when the records may belong to another instance, or must be given up because the handler takes too long. What it
-   * returns does not count then.
+   * Aborted when the handler times out, or its records may have moved to another instance. From
+   * then on, the records are not marked as processed, even if the handler succeeds.
    */
   readonly signal: AbortSignal;
   /** 1 for the first call with these records, 2 for the second, … */

@@ -17,7 +17,7 @@ const UNREAD_MS = 30_000;
 
 export class ReadingActivity {
   readonly #clock: Clock;
-  /** The sum of all read positions, and since when it has not changed although records wait and no handler runs. */
+  /** Detects an application that has stopped reading: the sum of all read positions, and since when it is unchanged. */
   #standstill: { readonly sum: number; readonly sinceMs: number } | undefined;
 
   constructor(clock: Clock) {

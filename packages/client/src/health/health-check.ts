@@ -1,9 +1,8 @@
 /**
  * Derives liveness and readiness from the state of a client's consumers, workers and producers.
  *
- * A disconnected client counts as live, because a restart would only lose buffered records.
- * Handlers may be waiting for a send, so they count as hanging only from the end of the last
- * outage.
+ * A disconnected client counts as live, because a restart would only lose buffered records. Outages
+ * do not count towards a handler's time limit, because it may just be waiting for a send.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { Metadata } from '../metadata.ts';

@@ -45,5 +45,5 @@ export interface HealthProblem {
   readonly offset?: number;
 }
 
-/** The state that a reader or writer reports. Unlike `PartHealth`, it includes problems that have just begun. */
+/** The raw health of a consumer, worker or producer, before short-lived problems are filtered out. */
 export type Activity = Omit<PartHealth, 'name'>;

@@ -1,19 +1,19 @@
 /**
- * Runs the transactions of a processor or stream application beside its next handlers. Handlers that block
- * the event loop starve such a transaction until it times out, and all its records would be handled again.
- * So a starved transaction is written again from its finished outputs, and handlers wait for it.
+ * Commits a processor's or stream application's transaction while its handlers process further
+ * records. If they block the event loop until the transaction times out, it is retried with the
+ * same outputs while handlers are paused. That avoids processing its records again.
  */
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { TransactionRequest, Transactor } from '../transactions/transactor.ts';
 import { deferred } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 
-/** A transaction is starved when the event loop was blocked for this part of its timeout. */
+/** Handlers are paused once they have blocked the event loop for this fraction of a transaction's timeout. */
 const STARVED_PART = 1 / 4;
 const CHECKS_PER_TIMEOUT = 50;
-/** Once handlers have delayed a transaction by blocking the event loop, they pause during this many commits. */
+/** After handlers have delayed a commit by blocking the event loop, they are paused during this many further ones. */
 const PROTECTED_COMMITS = 100;
-/** The attempts per transaction. It is high, as each running handler may block the event loop and fail one. */
+/** The attempts per transaction. Each running handler can time one attempt out by blocking the event loop. */
 const ATTEMPTS_MAX = 100;
 
 export class BackgroundCommits {
@@ -31,7 +31,7 @@ export class BackgroundCommits {
     this.#ports = ports;
   }
 
-  /** Returns the end of the transaction that handlers must wait for, if there is one. */
+  /** If handlers must pause until the running transaction ends, returns a promise for that. Otherwise undefined. */
   urgent(): Promise<void> | undefined {
     if (this.#running === undefined) return undefined;
     return this.#protectedLeft > 0 || this.#isStarved ? this.#running.promise : undefined;
@@ -43,8 +43,8 @@ export class BackgroundCommits {
     this.#running = running;
     this.#watch(0);
     const mayRepeat = (): boolean => {
-      // Retry only with offsets: without them, brokers cannot fence a member that lost its
-      // partitions.
+      // Retry only if the transaction commits offsets. That commit is how brokers detect, and
+      // fence, a member that has lost its partitions in the meantime.
       if (!this.#isStarved || request.offsets?.isEmpty !== false) return false;
       this.#protectedLeft = PROTECTED_COMMITS;
       this.#watch(0);

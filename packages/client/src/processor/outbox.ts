@@ -29,7 +29,10 @@ export class Outbox {
     if (waiting.outputs.records.length > 0) this.#waiting.push(waiting);
   }
 
-  /** Subtracts the inputs before `offset` from `room`. Returns the offset of the first that does not fit, if any. */
+  /**
+   * Returns the first input offset below `offset` whose outputs no longer fit into the transaction,
+   * if any. It reduces `room`, the transaction's remaining capacity, by those that do fit.
+   */
   firstBeyond(room: Room, offset: number): number | undefined {
     for (const { outputs, bytes } of this.#below(offset)) {
       if (room.records <= 0 || room.bytes <= 0) return outputs.offset;

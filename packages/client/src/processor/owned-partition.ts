@@ -1,4 +1,4 @@
-/** A partition of a `TransactionalMember`, which is read record by record, without promises. */
+/** A partition assigned to a `TransactionalMember`. Its fetched records are read synchronously, one by one. */
 import type { RecordView } from '@relevo/record/records';
 import type { PartitionSet } from '../consumer/partition-set.ts';
 import type { Ownership } from '../group/ownership.ts';
@@ -10,11 +10,11 @@ export interface OwnedPartition extends TopicPartition {
   readonly isOpen: boolean;
   /** The next offset to read. Undefined while an earlier owner's open transaction may still commit an offset. */
   readonly position: number | undefined;
-  /** What was committed with the offset at which reading began; undefined: there was no such offset. */
+  /** The metadata of the committed offset at which reading began; undefined if no offset was committed. */
   readonly metadata: string | undefined;
   /** Unread offsets that can be read now; undefined: not known. */
   readonly lag: number | undefined;
-  /** Further offsets, which wait behind an open transaction. */
+  /** The number of offsets that cannot be read yet because of an open transaction. `lag` excludes them. */
   readonly blocked?: number;
   /** The next record, if it has been fetched. The view changes with the next call. */
   peek(): RecordView | undefined;
@@ -22,13 +22,13 @@ export interface OwnedPartition extends TopicPartition {
   advance(): void;
   /** Drops what was fetched, and goes on at this offset. */
   seek(offset: number): void;
-  /** For `commit`: the current position, or the given offset if the caller has read ahead. */
+  /** Builds this partition's entry for `TransactionalMember.commit`. `offset` defaults to the read position. */
   progress(metadata: string, offset?: number): Progress;
 }
 
 export interface Progress {
   readonly offset: OwnOffset;
-  /** False: the partition has been lost or rewound since. */
+  /** Whether the offset may still be committed. It may not once the partition has been lost or rewound. */
   isValid(): boolean;
 }
 

@@ -12,6 +12,6 @@ export interface Owner {
 export const processorId = ({ prefix, group }: Owner, memberId: string): string =>
   `${prefix}processor:${memberId}@${group}`;
 
-/** Returns the prefix of a processor's transactional id that is the same in every run; undefined for other ids. */
+/** Returns the `PREFIXprocessor:` part of a processor's transactional id, or undefined for any other id. */
 export const lastingPartOf = (id: string): string | undefined =>
   /^.*?processor:(?=[^@]+@)/s.exec(id)?.[0];

@@ -60,7 +60,7 @@ export type ProcessorHandler<
   OutValue = unknown,
 > = (record: ConsumedRecord<Key, Value>, context: ProcessorContext<OutKey, OutValue>) => unknown;
 
-/** The older form, in which a processor is created with the options of `run`. */
+/** The options for the legacy call style, which passes the handler to `relevo.processor` instead of `run`. */
 export interface ProcessorOptions<Key, Value, OutKey, OutValue>
   extends
     ProcessorSetup<Key, Value, OutKey, OutValue>,
@@ -81,13 +81,15 @@ export interface ProcessorSetup<Key, Value, OutKey, OutValue>
   /** Commit before the interval ends once the outputs have this many bytes, up to 256 MiB. Default: 1 MiB. */
   readonly commitBytes?: number;
   /**
-   * Time limit for writing one transaction, ms; handlers run before it begins. A frozen instance can block the readers of
-   * its outputs for this long. Default: 5,000.
+   * The transaction timeout, in ms. It excludes the handlers, which run before the transaction
+   * begins. If this process hangs, consumers of its outputs are blocked for up to this long.
+   * Default: 5,000.
    */
   readonly transactionTimeoutMs?: number;
   /**
-   * Comes before the transactional id, `processor:MEMBER@GROUP`. With `billing.`, the right to transact with `billing.*` is
-   * enough. Without one it needs `processor:*`, which covers the processors of other services too. Default: none.
+   * A prefix for the transactional id `processor:MEMBER@GROUP`. With `billing.`, an ACL for
+   * `billing.*` is enough, instead of one for `processor:*`, which covers other services too.
+   * Default: none.
    */
   readonly transactionalIdPrefix?: string;
 }
@@ -140,7 +142,7 @@ const NAMES: NamesOf<ProcessorOptions<never, never, never, never>> = {
   transactionalIdPrefix: true,
 };
 
-/** The options of `relevo.processor`, in either form. */
+/** The options of `relevo.processor`. In the legacy call style, they include the options of `run`. */
 export type GivenOptions = ProcessorSetup<unknown, unknown, unknown, unknown> &
   Partial<ProcessorRunOptions<ProcessorHandler>>;
 

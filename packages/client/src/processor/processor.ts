@@ -57,7 +57,7 @@ class Round {
   bytes = 0;
   /** Resolve it to commit without waiting for the interval. */
   readonly due = deferred<void>();
-  /** Resolves when this round's transaction begins, and the next round takes records. */
+  /** Resolves when the transaction for these records begins. Later records go into the next transaction. */
   readonly taken = deferred<void>();
   /** Resolves when this round's transaction has committed or failed. */
   readonly ended = deferred<void>();
@@ -84,14 +84,14 @@ export class Processor<Handler = never> {
   #running: Promise<void> | undefined;
   #failure: RelevoError | undefined;
   #failedInARow = 0;
-  /** Set from the start of a transaction until one is committed, or nothing is left to commit. */
+  /** For health checks: since when the processor has been trying to commit, across failed transactions. */
   #committing: Wait | undefined;
   #isOver = false;
 
   /** Created by `Relevo.processor`. */
   constructor(options: GivenOptions, deps: ProcessorDeps) {
     const settings = processorSettings(options);
-    // Wrong serializers must fail now, although only `run` uses them.
+    // Validate the serializer options now, so that a mistake throws here and not later in `run`.
     deserializersOf(options);
     serializersOf(options.output ?? {}, 'serialize');
     const { input } = settings;
@@ -109,7 +109,7 @@ export class Processor<Handler = never> {
       {
         ...input,
         autoCommit: false,
-        // Outputs of the truncated records may be committed already, so a person must decide.
+        // Fail if the input log is truncated: outputs of the lost records may already be committed.
         onTruncation: 'error',
         onAssigned: (change) => {
           abortOrphans(deps.admin, settings.owner).catch((error: unknown) => {
@@ -127,7 +127,8 @@ export class Processor<Handler = never> {
       },
       {
         ...deps,
-        // `Transform` does the tracing instead, as the consumer never sees dead-lettered errors.
+        // `Transform` creates the spans. The consumer's would miss errors that end in a dead
+        // letter.
         tracing: undefined,
         onOpened: (consumer, activity) =>
           deps.onOpened(consumer, () => this.#withCommits(activity())),
@@ -195,7 +196,8 @@ export class Processor<Handler = never> {
       isRandomId: true,
       timeoutMs: this.#settings.transactionTimeoutMs,
       producer: {
-        // The size of outputs is checked in the handler. Dead letters may be larger.
+        // Allow the maximum size, for dead letters. Normal outputs were checked when the handler
+        // sent them.
         ...producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX }),
         compressesOversized: (topic: string) => topic === deadLetterTopic,
       },
@@ -241,7 +243,7 @@ export class Processor<Handler = never> {
     const round = this.#round;
     round.records++;
     round.bytes += bytes;
-    // Commit in a later turn, when the consumer has marked this record as processed.
+    // Defer the commit: the consumer marks this record as processed only after we return.
     if (this.#isFull()) this.#deps.ports.timers.soon(() => round.due.resolve());
   }
 
@@ -252,7 +254,7 @@ export class Processor<Handler = never> {
     if (this.#turns.isOver(nowMs)) return this.#nextTurn.promise;
     const urgent = this.#commits.urgent();
     if (urgent !== undefined) return urgent;
-    // Handlers that block one after the other would leave no time for a heartbeat.
+    // After a blocked event loop, wait for a heartbeat, which the next handler could delay further.
     if (GroupConsumer.assignmentsOf(this.#consumer).membership.isUnsure())
       return sleepUnlessAborted(this.#deps.ports.timers, HEARTBEAT_WAIT_MS);
     this.#turns.started(nowMs);

@@ -1,6 +1,7 @@
 /**
- * A member of a group for libraries that keep state, such as `@relevo/streams`. The library decides which partition it reads
- * next, and commits records together with positions (KIP-447). Partitions with the same number go to the same member.
+ * A low-level group consumer for stateful libraries such as `@relevo/streams`. The library picks
+ * the partition to read next, and commits output records and input offsets in one transaction
+ * (KIP-447). Partition N of every topic is assigned to the same member.
  */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
@@ -39,12 +40,12 @@ export interface TransactionalMemberOptions {
   readonly transactionTimeoutMs: number;
   /** What to do if unread records were deleted. Default: warn, and continue at `earliest`. */
   readonly onOutOfRange?: 'error' | 'earliest';
-  /** With `earliest`, this is called before any record behind the gap can be read. */
+  /** Called when `onOutOfRange: 'earliest'` skips deleted offsets, before any later record is returned. */
   readonly onGap?: (gap: Gap) => void;
   readonly onAssigned: () => void;
   /** Called when partitions are revoked. Their positions can be committed until it resolves; then others get them. */
   readonly onRevoked: () => Promise<void>;
-  /** All partitions may belong to others. */
+  /** Called when the member has dropped out of the group, so other members may already own its partitions. */
   readonly onLost: () => void;
   readonly onData: () => void;
   /** The member has left the group for good. */
@@ -165,7 +166,7 @@ export class TransactionalMember {
     return this.#assignments.membership.mayRead();
   }
 
-  /** Whether the running `commit` needs the event loop, so that no record should be processed until it has ended. */
+  /** Whether to stop processing records until the running commit ends, as a busy event loop could time it out. */
   get isCommitUrgent(): boolean {
     return this.#commits.urgent() !== undefined;
   }
@@ -191,15 +192,15 @@ export class TransactionalMember {
     return offsetsOfGroup(this.#assignments.membership.link, this.#options.group);
   }
 
-  /** The last transaction got no answer, and blocks the committed offsets until the next `commit`, which may be empty. */
+  /** Whether the last transaction may still be open. If so, offset fetches block until the next `commit` ends it. */
   get isUnsettled(): boolean {
     return this.#transactor.isUnsettled;
   }
 
   /**
-   * Writes the records and commits the offsets, which never expire, in one transaction. Resolves to
-   * the offset of each list's last record (-1: unknown), or to undefined if the transaction may
-   * have failed: then call `rewind`. Rejects if that cannot help.
+   * Writes the records and commits the offsets (which never expire) in one transaction. Resolves to
+   * the offset of each list's last record, or -1 if unknown. Resolves to undefined after a
+   * recoverable failure, and the caller must then call `rewind`. Rejects after a fatal one.
    */
   async commit(
     lists: readonly (readonly PreparedRecord[])[],
@@ -247,7 +248,7 @@ export class TransactionalMember {
     }
   }
 
-  /** Revokes all partitions, and leaves the group. `error`: why the library cannot go on. */
+  /** Gives up all partitions, and leaves the group. Pass `error` if the reason is a failure. */
   close(error?: RelevoError): Promise<void> {
     return (this.#closing ??= this.#close(error));
   }

@@ -21,11 +21,11 @@ import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
 
 export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
-  /** Decodes a record of a topic from `defineTopic`, whose schemas are already loaded. Other records lack it. */
+  /** Decodes this record with its topic's schemas. It is set only if the topic was given with `defineTopic`. */
   readonly decode?: (() => Fields) & { readonly topic?: Topic };
 }
 
-/** What to write for the input at an offset. */
+/** The output records, or the dead letter, that one input record has produced. */
 export interface Outputs {
   readonly offset: number;
   readonly records: readonly PreparedRecord[];
@@ -79,7 +79,8 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
           ? { ...raw, key: key.deserialize(raw.key), value: value.deserialize(raw.value) }
           : (decoded(raw) as ConsumedRecord<Key, Value>);
     } catch (cause) {
-      // Schemas were loaded earlier, so a pending one is unusable. Awaiting it throws the reason.
+      // Here, `SchemaPending` means a bad schema, not a bad record. Awaiting `loading` throws its
+      // error.
       if (isSchemaPending(cause)) await cause.loading;
       const message = `the record cannot be deserialized: ${messageOf(cause)}`;
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);

@@ -48,9 +48,9 @@ export interface AccumulatorDeps {
 }
 
 export interface AccumulatorEvents {
-  /** Called when the accumulator is active but empty: before its first record, and whenever it has drained. */
+  /** Called when the accumulator starts up, and whenever its last pending record has succeeded or failed. */
   onIdle(accumulator: Accumulator): void;
-  /** Called when the accumulator has closed its produce streams, because it was idle or is closed. */
+  /** Called when the accumulator has closed its streams to the brokers, after being idle or on `close`. */
   onRested(accumulator: Accumulator): void;
 }
 
@@ -166,7 +166,7 @@ export class Accumulator {
     share?.flushes.add(all);
     const settled = bounded(all, {
       timers: this.#ports.timers,
-      // Every record has its own deadline. This one is only a safeguard.
+      // This timeout should never fire, because each record fails after `deliveryTimeoutMs` anyway.
       timeoutMs: this.#settings.deliveryTimeoutMs * 2,
       onTimeout: () =>
         new RelevoError('TIMED_OUT', 'flush did not finish in time', { outcomeUnknown: true }),
@@ -186,7 +186,7 @@ export class Accumulator {
     }
   }
 
-  /** Fails all unsettled records. Later ones get the current producer epoch, and sequences from 0. */
+  /** Fails all pending records. Records sent afterwards start at sequence number 0 in the current producer epoch. */
   reset(error: (outcomeUnknown: boolean) => RelevoError): void {
     if (this.#waiting.bytes > 0) this.#waiting.refuseAll(error(false));
     for (const { writers } of this.#topics.values()) this.#closeWriters(writers.splice(0), error);
@@ -234,7 +234,7 @@ export class Accumulator {
 
   // ------------------------------------------------------------------------------------------- resting
 
-  /** Gives up the streams, and everything that refers to this accumulator, until the next record. */
+  /** Closes streams and removes listeners, so an idle accumulator can be garbage-collected. A send reopens them. */
   async rest(): Promise<void> {
     assert(this.isIdle, 'only an accumulator without records rests');
     this.#detach();
@@ -289,7 +289,7 @@ export class Accumulator {
     }
   }
 
-  /** Throws if the record is rejected. */
+  /** Adds a record to a batch, or queues it until that is possible. Throws if the record cannot be accepted. */
   submit(record: PreparedRecord, handle: SendHandle | undefined): void {
     if (record.trace !== undefined) {
       record.trace(record, handle, this);
@@ -433,7 +433,7 @@ export class Accumulator {
     );
   }
 
-  /** The end of an error message that says why records wait; empty: unknown. */
+  /** Returns a suffix for error messages that says why records are delayed, or '' if that is unknown. */
   whyLate(): string {
     for (const writer of this.#active) {
       if (writer.lastError !== undefined) return `; ${writer.name}: ${writer.whyLate}`;
@@ -441,7 +441,7 @@ export class Accumulator {
     return '';
   }
 
-  /** Resolves when all records accepted so far have succeeded or failed. With `share`, only one producer's count. */
+  /** Resolves when all records accepted so far have succeeded or failed. `share` limits this to one producer. */
   #settledOf(share: Share | undefined): Deferred<void> {
     const all = deferred<void>();
     this.#waiting.onceGone(share, () => {
@@ -476,7 +476,8 @@ export class Accumulator {
     const state = this.#topics.get(topic.name);
     if (state?.view.topicId !== topic.topicId) return;
     this.#topics.delete(topic.name);
-    // Take a new producer id: the topic may be restored, with the old sequence numbers.
+    // Get a new producer id. Our sequence numbers for this topic restart at 0, but if the topic is
+    // restored, its logs still expect the old id's sequences to continue.
     this.#identity?.renew();
     const message = `topic "${topic.name}" was deleted before the record was acknowledged, or this user has lost its rights on it`;
     this.#closeWriters(
@@ -521,7 +522,7 @@ export class Accumulator {
     this.#ports.logger.warn('could not get a producer id', { error: error.message });
     if (error.retriable) {
       for (const writer of this.#active) writer.noteError(error);
-      // Writers with pending batches request the id again.
+      // Try to send the pending batches, which requests a producer id again.
       this.#drainAll();
       return;
     }

@@ -1,7 +1,7 @@
 /** A wall clock that is read only once for a burst of records: reading it costs as much as encoding one. */
 import type { Clock } from '@relevo/base/ports';
 
-/** At most this many records of one event-loop turn share a reading. */
+/** How many times the cached time is used before the clock is read again. */
 const USES_MAX = 64;
 
 export class CoarseClock {
@@ -25,7 +25,7 @@ export class CoarseClock {
     this.#usesLeft = USES_MAX;
     if (this.#isFresh) return;
     this.#isFresh = true;
-    // Discard the reading at the end of the turn.
+    // Invalidate the cached time once the currently running synchronous code has finished.
     void Promise.resolve().then(() => {
       this.#isFresh = false;
       this.#usesLeft = 0;

@@ -33,7 +33,7 @@ export class IdentitySource {
   readonly #events: IdentityEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
-  /** The previous producer id. Requests for a new id name it, so a cluster restored from backup can refuse them. */
+  /** The previous producer id. It is sent when requesting a new one, so a restored cluster can fence this producer. */
   #formerId: ProducerId | undefined;
   #issuer = '';
   #issuerDirectoryIds: readonly string[] = [];
@@ -57,7 +57,8 @@ export class IdentitySource {
     if (this.#isFenced) return true;
     if (this.#issuer === '') return false;
     if (this.#issuer !== this.#metadata.view.clusterId) return true;
-    // A cluster restored from backup may keep its id, so detect it by its all-new directory ids.
+    // A restore from backup may keep the cluster id, but gives every broker a new data directory
+    // id.
     const { directoryIds } = this.#seenStarts;
     return (
       directoryIds.length > 0 && !directoryIds.some((id) => this.#issuerDirectoryIds.includes(id))
@@ -77,7 +78,7 @@ export class IdentitySource {
     this.#isFenced ||= code === 'PRODUCER_FENCED';
   }
 
-  /** Partitions that start from now on get a new id. */
+  /** Forgets the producer id, so the next `get` requests a new one. Partitions that use the old id keep it. */
   renew(): void {
     this.#current = undefined;
   }
@@ -118,7 +119,8 @@ export class IdentitySource {
     const { initProducerId } = ProduceService;
     const made = await this.#metadata.anyBroker.call(
       initProducerId,
-      // Brokers of the first release read absent fields as 0, and would give all producers id 0.
+      // Send -1 explicitly: brokers of the first release would read a missing field as producer id
+      // 0.
       initProducerIdRequest({
         producerId: -1,
         producerEpoch: -1,

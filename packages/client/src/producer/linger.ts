@@ -1,10 +1,10 @@
 /**
- * Sends open batches when the linger time of the oldest is over. They go together, because each
- * arrival costs the brokers a round of messages and syncs, however small it is.
+ * Sends all open batches once the oldest has lingered long enough. Sending them together lets
+ * brokers share replication messages and fsyncs among them.
  *
- * An adaptive linger ends early, at the end of a turn of the event loop in which nothing is in flight.
- * So idle brokers cause no delay, and busy ones get fewer and larger rounds. Callers that are woken
- * by the last answer still get into the next round.
+ * By default, lingering ends early when no batch is in flight. So a light load adds no delay, and a
+ * heavy one makes larger batches. The send is deferred to the end of the event-loop turn, to
+ * include records from callers who were awaiting the last acknowledgement.
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
@@ -44,7 +44,7 @@ export class Linger {
     else this.#timer ??= this.#wakeAfter(this.#lingerMs);
   }
 
-  /** The batch takes no more records, and is on its way. */
+  /** Tracks a batch as in flight. Once no batch is in flight any more, the open ones stop lingering. */
   sealed(batch: ProducerBatch): void {
     const inFlight = this.#inFlight;
     if (inFlight === undefined) return;
@@ -88,8 +88,8 @@ export class Linger {
       this.#queue.shift();
       if (!next.writer.makeDue(next.batch) || isSending) continue;
       isSending = true;
-      // Forget older in-flight batches, or one stalled partition would always force the full
-      // linger.
+      // Lingering ends early when `#inFlight` is empty. Remove older batches from it, so that one
+      // stalled partition cannot make all others wait for the full linger time.
       this.#inFlight?.clear();
       this.#inFlight?.add(next.batch);
     }

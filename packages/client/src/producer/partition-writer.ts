@@ -36,7 +36,7 @@ import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
 import type { ProducerSettings, UnsentRecords } from './producer-options.ts';
 import type { Share } from './share.ts';
 
-/** The producer of transactional batches. */
+/** The transactional id, producer id and epoch with which transactional batches are sent. */
 export interface TransactionalIdentity {
   readonly transactionalId: string;
   /** The producer id and epoch of the open transaction. */
@@ -103,7 +103,10 @@ const NO_LEADER = new RelevoError('LEADER_NOT_AVAILABLE', 'the partition has no 
 export const batchCapacity = (bytes: number): number =>
   Math.max(CAPACITY_MIN, bytes + CAPACITY_SLACK);
 
-/** How large a waiting batch may grow. Compressed batches cannot be split, so they do not grow. */
+/**
+ * The size limit of a batch that has to wait for earlier ones. It exceeds `batchBytes` only without
+ * compression, because a compressed batch cannot be split if the broker finds it too large.
+ */
 export const grownBatchBytes = ({
   batchBytes,
   maxRecordBytes,
@@ -119,7 +122,7 @@ export class PartitionWriter implements ChannelUser {
   readonly partition: number;
   readonly #context: WriterContext;
   #open: ProducerBatch | undefined;
-  /** The sealed batches. */
+  /** Holds the closed batches until they are acknowledged, and decides their sequence numbers and retries. */
   readonly #producer: PartitionProducer<ProducerBatch, ProduceResponse>;
   /** Leader epoch that the in-flight batches were sent with. */
   #sentEpoch: LeaderEpoch | undefined;
@@ -168,14 +171,14 @@ export class PartitionWriter implements ChannelUser {
     return this.#lastError;
   }
 
-  /** Since when the oldest batch has been due with no acknowledgement, monotonic ms. Infinity if nothing waits. */
+  /** Since when this partition has been waiting for an acknowledgement, in monotonic ms. Infinity if it is idle. */
   get waitingSinceMs(): number {
     const oldest = this.#producer.queue[0]?.batch ?? this.#open;
     if (oldest === undefined) return Infinity;
     return Math.max(oldest.createdMs + this.#context.settings.lingerMs, this.#writtenMs);
   }
 
-  /** Why the records wait, as far as known, and what to do. */
+  /** A message for the user that says why this partition's records are delayed, and how to fix that. */
   get whyLate(): string {
     return this.#lastError === undefined && this.#producer.needsIdentity
       ? 'the producer has no id yet; check that the controllers have a quorum'
@@ -234,7 +237,7 @@ export class PartitionWriter implements ChannelUser {
     return batch.sizeInBytes;
   }
 
-  /** Ends the linger time of a batch. True if that has sent it. */
+  /** Ends a batch's linger time, and tries to send it. Returns true if this call has closed the batch for sending. */
   makeDue(batch: ProducerBatch): boolean {
     batch.due = true;
     if (this.#open !== batch) return false;
@@ -254,7 +257,8 @@ export class PartitionWriter implements ChannelUser {
       const address = view === undefined ? undefined : metadata.leaderAddress(view);
       if (view === undefined || address === undefined) {
         this.#lastError = NO_LEADER;
-        // If the topic was just created, the watched broker reports its leader soon.
+        // An unknown partition is probably new. It needs no refresh: the metadata stream will
+        // report it.
         this.#retryLater('LEADER_NOT_AVAILABLE', { refresh: view !== undefined });
         return;
       }
@@ -361,8 +365,9 @@ export class PartitionWriter implements ChannelUser {
   }
 
   /**
-   * If earlier batches are still waiting, the open one may grow: slower answers lead to larger batches. It also grows
-   * for an array, whose records would leave together anyway. Fewer batches need fewer syncs.
+   * Returns the size limit of the open batch. To save fsyncs, it is raised when that adds no
+   * latency: while the in-flight limit is reached, or while the records of one `send([...])` are
+   * added.
    */
   #batchLimit(): number {
     const { settings } = this.#context;
@@ -494,7 +499,8 @@ export class PartitionWriter implements ChannelUser {
       case 'retry': {
         ports.logger.debug('retrying produce', { partition: this.name, reason: code });
         this.#lastError = new RelevoError(code, answer.message || ERRORS[code].meaning);
-        // With a new leader, `onLeader` has sent the batches again.
+        // If the response names a new leader, `applyHint` triggers `onLeader`, which resends at
+        // once.
         const { currentLeader } = answer;
         const isMoved = metadata.applyHint(this.topicId, this.partition, currentLeader);
         if (!isMoved) this.#retryLater(code);
@@ -537,7 +543,7 @@ export class PartitionWriter implements ChannelUser {
     const bytes = batch.sizeInBytes - batch.removedBytes;
     figures.acknowledged(batch.recordCount, bytes, this.#writtenMs - batch.createdMs);
     const tokens = batch.tokens(this.topicId, answer, ports.crc32c);
-    // Answered after a single attempt, so the transport no longer uses the buffer.
+    // Reuse the buffer only if its one send was answered. Otherwise gRPC may still be reading it.
     const isOurs = attempts === 1 && settings.acks !== 0;
     if (batch.bytes !== undefined && isOurs) pool.give(batch.bytes);
     batch.succeed(answer, deliver, tokens);

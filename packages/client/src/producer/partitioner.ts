@@ -5,10 +5,10 @@ import { murmur2, murmur2OfAscii, partitionForHash } from '@relevo/record/murmur
 import type { TopicView } from '../cluster-view.ts';
 import { RelevoError } from '../errors.ts';
 
-/** What a record says about its partition. */
+/** A record's explicit partition number, or the custom partitioner that picks one. */
 export interface PartitionChoice {
   readonly partition: number | undefined;
-  /** Asks the user's partitioner; undefined: there is none, or the record names its partition. */
+  /** Calls the user's partitioner. It is undefined if there is none, or if the record has an explicit partition. */
   readonly choose: ((partitionCount: number) => number | undefined) | undefined;
 }
 
@@ -40,7 +40,7 @@ export function keyedPartition(key: Uint8Array | string, partitionCount: number)
 
 const warnedTopics = new WeakSet<TopicView>();
 
-/** Warns if a consumed record is sent on with its old `partition`, and its key hashes to another. Once per topic. */
+/** Warns, once per topic, if a consumed record is produced with its old `partition` although its key maps elsewhere. */
 export function checkForwarded(
   topic: TopicView,
   key: Uint8Array | string | null,
@@ -57,7 +57,7 @@ export function checkForwarded(
   );
 }
 
-/** After this time the partition changes even if it got few records. */
+/** Records without a key switch to another partition after this time, even if they have not filled a batch. */
 export const STICKY_MAX_MS = 100;
 
 /**

@@ -36,7 +36,7 @@ export interface PreparedRecord extends PartitionChoice, Keyed {
   readonly value: FieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
-  /** The accumulator writes the schema ids of this topic into the record. */
+  /** The topic's `defineTopic` definition, if any. It is needed to fill in the record's schema ids later. */
   readonly definition?: Topic | undefined;
   readonly trace?: TracedSubmit | undefined;
   /** Whether this is a copy of a consumed record, whose `partition` may have been passed on by accident. */
@@ -110,7 +110,7 @@ export class RecordPreparer<Key, Value> {
     this.#clock = clock;
     this.#tracing = tracing;
     this.#partitioner = options.partitioner;
-    // The type parameters default to the input types of this serializer; `field` checks its output.
+    // The casts are safe: without a serializer, `Key` and `Value` default to strings and bytes.
     const plain = bytesSerializer as Serializer<unknown, unknown>;
     this.#key = key ?? (plain as Serializer<Key, unknown>);
     this.#value = value ?? (plain as Serializer<Value, unknown>);
@@ -125,7 +125,7 @@ export class RecordPreparer<Key, Value> {
   #defined(input: DefinedRecord, read: Readings | undefined): PreparedRecord {
     const { topic, key, value, ...rest } = input;
     const record = this.#named({ ...rest, topic: topic.name });
-    // A custom partitioner also gets records of `defineTopic` topics, whose types may differ.
+    // The cast is needed because a `defineTopic` topic has its own key and value types.
     const choose =
       record.choose && this.#chooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
     return Object.assign(
@@ -195,7 +195,8 @@ export function encodeRecord(
     const data = (record[name] ?? null) as never;
     const header = SCHEMA_ID_HEADERS[name];
     const plain = serializer === undefined || data === null ? null : field(serializer, data, name);
-    // A forwarded record keeps its schema id header only if its bytes are unchanged.
+    // Raw bytes that pass through unchanged keep their schema id header. For other data it is
+    // stale.
     if (plain instanceof Uint8Array && plain === data) return plain;
     if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
     if (schema === undefined || (record[name] === null && isNullable)) return plain;
@@ -232,7 +233,10 @@ const FIELDS: NamesOf<ProducerRecord<never, never>> = {
   deliverAt: true,
 };
 
-/** Like a lookup in `FIELDS`, but five times as fast. It also accepts a consumed record's fields, for forwarding. */
+/**
+ * Whether a record to send may have this property. `offset` and `leaderEpoch` are allowed so that
+ * consumed records can be sent as they are. A switch is five times as fast as a lookup in `FIELDS`.
+ */
 function isField(name: string): boolean {
   switch (name) {
     case 'topic':

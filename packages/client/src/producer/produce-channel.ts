@@ -62,10 +62,10 @@ export class ProduceChannel {
   #reopenTimer: TimerHandle | undefined;
   #watchdog: TimerHandle | undefined;
   #failedInARow = 0;
-  /** The broker throttles this client until then, so its silence does not count towards a timeout. */
+  /** When the broker's quota throttling ends, in monotonic ms. Request timeouts count only from then. */
   #throttledUntilMs = -Infinity;
   #closed = false;
-  /** With acks "none": the last stream is still ending. Requests on a new one could overtake its last ones. */
+  /** With acks "none", set while the old stream is closing. A new stream must wait, or records could be reordered. */
   #ending: Deferred<void> | undefined;
 
   constructor(
@@ -113,8 +113,8 @@ export class ProduceChannel {
   }
 
   /**
-   * With acks "none", waits until the broker has taken the last requests, because a busy one drops
-   * those of a closed connection. It gets `timeoutMs`, but no more than for any request.
+   * Closes the stream. With acks "none", it waits about `timeoutMs` for the broker to read all
+   * requests, because a busy broker drops the unread requests of a closed connection.
    */
   async close(timeoutMs: number): Promise<void> {
     this.#closed = true;
@@ -124,7 +124,7 @@ export class ProduceChannel {
     await isDoneWithin(this.#ports.timers, this.#connections.allowing(waitMs), ended);
   }
 
-  /** Ends the stream until the next request. With acks "none", resolves when the broker has received the last ones. */
+  /** Closes the stream; the next request reopens it. With acks "none", waits until the broker has read all requests. */
   async rest(): Promise<void> {
     this.#reopenTimer?.cancel();
     this.#watchdog?.cancel();
@@ -190,7 +190,7 @@ export class ProduceChannel {
     const waitMs = attempt === 0 ? 0 : backoffMs(CLIENT_STREAM_RETRY, attempt - 1, random);
     this.#pause(waitMs);
     if (attempt > 0) this.#options.onTrouble();
-    // A broker of an earlier version ends the stream at a message that is too large for it.
+    // Older brokers fail the whole stream if one request is too large. Assume it was the largest.
     const isRefused = error?.code === 'MESSAGE_TOO_LARGE';
     const [largest] = isRefused ? broken.toSorted((a, b) => b.bytes - a.bytes) : [];
     for (const sent of broken) {

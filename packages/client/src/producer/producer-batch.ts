@@ -33,7 +33,7 @@ export type DeliveryHandler = (delivery: Delivery) => void;
 export class ProducerBatch {
   readonly topic: string;
   readonly partition: number;
-  /** On the monotonic clock, ms. */
+  /** When the batch was created, in ms on the monotonic clock. */
   readonly createdMs: number;
   readonly deadlineMs: number;
   readonly needsTokens: boolean;
@@ -137,7 +137,8 @@ export class ProducerBatch {
     if (this.bytes === undefined) {
       this.bytes = this.#build(numbers, crc32c);
     } else if (numbers !== undefined && numbers !== this.#numbers) {
-      // Into a copy, because the old buffer may still be in use.
+      // Write the new producer fields into a copy, because an earlier send may still use the
+      // buffer.
       this.bytes = this.bytes.slice();
       patchProducer(this.bytes, 0, numbers, crc32c);
     }
@@ -164,7 +165,7 @@ export class ProducerBatch {
     return count < 2 ? undefined : this.#divide([Math.ceil(count / 2), count]);
   }
 
-  /** Moves the records to a new batch, which can be compressed. Undefined if compression has been tried. */
+  /** Returns a new batch with the same records, for a retry with compression. Undefined if that was already tried. */
   reopen(): ProducerBatch | undefined {
     return this.#wasPacked ? undefined : this.#divide([this.#recordCount])?.[0];
   }
@@ -319,7 +320,7 @@ export class ProducerBatch {
 export interface BatchPlace {
   readonly topic: string;
   readonly partition: number;
-  /** On the monotonic clock, ms. */
+  /** When the batch was created, in ms on the monotonic clock. */
   readonly createdMs: number;
   readonly deadlineMs: number;
   readonly needsTokens: boolean;

@@ -39,7 +39,7 @@ export interface ProducerRecord<Key, Value> {
 export interface Receipt {
   readonly topic: string;
   readonly partition: number;
-  /** -1 with acks "none", and if the broker only knows that it already had the record. */
+  /** It is -1 with acks "none", or if a retry was a duplicate whose offset the broker no longer knows. */
   readonly offset: number;
   /** Leader epoch of the write. */
   readonly leaderEpoch: number;
@@ -80,7 +80,7 @@ export type Delivery =
 export interface UnsentRecords {
   readonly topic: string;
   readonly recordCount: number;
-  /** True: they may be in the log, because they were sent without an answer. */
+  /** Whether the records may have been written anyway, because they were sent but no response arrived. */
   readonly outcomeUnknown: boolean;
 }
 
@@ -98,14 +98,14 @@ export interface ProducerOptions<Key, Value> {
   /** Avoids duplicates and keeps the order across retries. Requires acks "all". Default: true with acks "all". */
   readonly idempotent?: boolean;
   /**
-   * How long a batch waits for more records at most, ms, 0 to 60,000. Default: 0 if nothing is in flight, otherwise
-   * until the answers have come, at most 15. With acks "none" it is 5, and in transactions 0.
+   * The longest time that a batch waits for more records, 0 to 60,000 ms. Default: until no other
+   * batch is in flight, at most 15 ms; with acks "none" 5, and in transactions 0.
    */
   readonly lingerMs?: number;
   /**
-   * A batch is sent when it reaches this size, in bytes, 1 KiB to 32 MiB. While it waits for earlier batches it
-   * can grow to four times that size, unless compression is on. Default: 64 KiB, and with the default `lingerMs` the
-   * batches of an array grow likewise, because fewer batches need fewer syncs.
+   * A batch is sent when it reaches this size, 1 KiB to 32 MiB. An uncompressed batch can grow to
+   * four times that while it waits for earlier ones. So can the batches of one `send([...])`, if
+   * neither this nor `lingerMs` is set. Default: 64 KiB.
    */
   readonly batchBytes?: number;
   /** Maximum size of a record including the batch header, like the broker's message.max.bytes, up to 32 MiB. Default: 1 MiB. */
@@ -170,8 +170,9 @@ export interface ProducerSettings {
   readonly maxInFlight: number;
   readonly receiptTokens: boolean;
   /**
-   * Whether to compress a record that this topic refuses as too large, and to send it again. Dead letters and redriven jobs
-   * need that: the original may have fitted its topic only because its producer compressed it.
+   * Whether to retry with compression when `topic` rejects a record as too large. Copies to and
+   * from a dead-letter topic need that: the original may have been within the limit only when
+   * compressed.
    */
   readonly compressesOversized?: (topic: string) => boolean;
 }

@@ -1,10 +1,11 @@
 /**
- * What a client knows of its producers. Applications make a producer for one send and drop it, so the client refers only to
- * work: to running transactions, and to accumulators that are *awake*.
+ * Tracks a client's running transactions and its active ("awake") accumulators. It does not track
+ * every producer, so that one which is dropped without `close` can be garbage-collected.
  *
  *   resting --a record--> awake --idle for IDLE_MS, or while IDLE_MAX others were used--> resting
  *
- * A resting accumulator keeps its producer id and sequences, but has no streams, timers or listeners.
+ * A resting accumulator keeps its producer id and sequences, but has no streams, timers or
+ * listeners.
  */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '../client-ports.ts';
@@ -18,7 +19,7 @@ interface Transactions {
 }
 
 const IDLE_MS = 10_000;
-/** The most idle accumulators that keep their streams. Each has one per leader, and a connection allows 500. */
+/** How many idle accumulators may keep their gRPC streams open. A broker connection allows only 500 streams. */
 const IDLE_MAX = 100;
 
 export class Producers implements AccumulatorEvents {
@@ -26,7 +27,7 @@ export class Producers implements AccumulatorEvents {
   readonly idHolders: Set<Transactions> = new Set();
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers'>;
   readonly #awake = new Set<Accumulator>();
-  /** When accumulators were last seen without records, earliest first. They may have new ones by now. */
+  /** When each accumulator last became empty, oldest first. An entry stays even if new records arrive. */
   readonly #idleSinceMs = new Map<Accumulator, number>();
   readonly #running = new Map<Promise<unknown>, Transactions>();
   #shared: Accumulator | undefined;
@@ -37,7 +38,7 @@ export class Producers implements AccumulatorEvents {
     this.#ports = ports;
   }
 
-  /** All accumulators that may have records, also those of transactions, processors and dead letters. */
+  /** The client's active accumulators, including those of internal producers. No other has pending records. */
   get awake(): ReadonlySet<Accumulator> {
     return this.#awake;
   }
@@ -51,7 +52,10 @@ export class Producers implements AccumulatorEvents {
     return this.#running.size > 0;
   }
 
-  /** Returns the accumulator shared by producers with default options; a new one if a restore may have fenced it. */
+  /**
+   * Returns the accumulator that all producers with default options share. It is replaced if its
+   * producer id may have been fenced, as happens when the cluster is restored from a backup.
+   */
   shared(deps: AccumulatorDeps): Accumulator {
     if (this.#shared === undefined || this.#shared.mayBeFenced)
       this.#shared = new Accumulator({ settings: DEFAULT_SETTINGS }, deps);

@@ -1,6 +1,6 @@
 /**
- * Says once when records cannot be written for some seconds, and once when they are written again. While no broker
- * answers at all, it is silent: the client says that itself.
+ * Logs a warning when records cannot be written for some seconds, and a message when writes resume.
+ * It logs nothing while the whole cluster is unreachable, which the client reports separately.
  */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '../client-ports.ts';
@@ -12,14 +12,14 @@ const LOOK_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 /** Brokers that have just come back need some seconds to elect leaders. */
 const WARN_AFTER_OUTAGE_MS = 10_000;
-/** The minimum time between two warnings. Partitions that stall in between share the next one. */
+/** The minimum time between two warnings about stalled partitions. */
 const INTERVAL_MS = 30_000;
 
 export class StallReport {
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>;
   readonly #contact: StatusKeeper;
   readonly #active: ReadonlySet<PartitionWriter>;
-  /** The writers that were reported, and have written nothing since. */
+  /** The partitions that were logged as stalled, and have had no successful write since. */
   readonly #stalled = new Set<PartitionWriter>();
   #timer: TimerHandle | undefined;
   #quietUntilMs = -Infinity;

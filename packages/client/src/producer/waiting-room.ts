@@ -17,7 +17,7 @@ export interface WaitingRecord {
   /** Undefined for enqueued records. */
   readonly handle: SendHandle | undefined;
   readonly size: number;
-  /** On the monotonic clock, ms. */
+  /** When the record's delivery timeout expires, in ms on the monotonic clock. */
   readonly deadlineMs: number;
   readonly waitsFor: 'topic' | 'memory';
 }
@@ -37,7 +37,10 @@ export interface WaitingRoomEvents {
 interface Waiting extends WaitingRecord {
   waitsFor: 'topic' | 'memory';
   onGone: (() => void)[] | undefined;
-  /** Set if the record's schema was refused. It fails only at the queue's head, as `flush` relies on the order. */
+  /**
+   * The error from registering the record's schema. The send is rejected only when the record
+   * reaches the head of the queue, because `flush` assumes that records leave the queue in order.
+   */
   failure?: RelevoError | undefined;
 }
 
@@ -63,7 +66,10 @@ export class WaitingRoom {
     return this.#forMemory.size > 0;
   }
 
-  /** Writes the record's schema ids. False: it must wait for them, or behind a record of its topic that does. */
+  /**
+   * Fills in the record's schema ids. Returns false if they are unknown, or earlier records of its
+   * topic still wait.
+   */
   tryComplete(record: PreparedRecord): boolean {
     if (this.#byTopic.size > 0 && this.#byTopic.has(record.topic)) return false;
     return record.definition === undefined || this.#registry.writeIds(record, record.definition);
@@ -78,9 +84,10 @@ export class WaitingRoom {
     this.#forMemory.push(this.#enter(record, handle, deadlineMs, 'memory'));
   }
 
-  /** Places the waiting records that there is memory for. */
+  /** Moves waiting records into batches, in order, while the producer's buffer has room. */
   admit(): void {
-    // Placing a record can settle others, which frees memory and calls `admit` again.
+    // Guard against re-entry: adding a record to a batch can free memory, which calls `admit`
+    // again.
     if (this.#admitting || this.#forMemory.size === 0) return;
     this.#admitting = true;
     for (;;) {
@@ -128,8 +135,8 @@ export class WaitingRoom {
           queue.push(waiting);
           continue;
         }
-        // A flush that waits for this record must still wait for earlier ones, so move its
-        // callback.
+        // A flush waits through a callback on the last queued record. If that is the record being
+        // removed, move the callback to the record before it.
         const before = queue.last();
         if (before && waiting.onGone) (before.onGone ??= []).push(...waiting.onGone.splice(0));
         this.#refuse(waiting, error);
@@ -146,7 +153,7 @@ export class WaitingRoom {
     return [...this.#byTopic.values()].flatMap((queue) => queue.peek() ?? []);
   }
 
-  /** Calls `run` once all records now waiting are batched or failed. With `share`, only one producer's count. */
+  /** Calls `run` once all records now waiting are in a batch or have failed. `share` limits this to one producer. */
   onceGone(share: Share | undefined, run: () => void): void {
     const lasts = this.#queues().flatMap(
       (queue) =>
@@ -205,7 +212,7 @@ export class WaitingRoom {
     return queue;
   }
 
-  /** Moves a topic's records to the queue for memory, each as soon as it has its schema ids. */
+  /** Gets the schema ids for a topic's waiting records, and moves each to the queue that waits for buffer space. */
   async #release(topic: string, queue: Fifo<Waiting>): Promise<void> {
     const registry = this.#registry;
     const failures = new Map<Topic, RelevoError>();
@@ -231,7 +238,7 @@ export class WaitingRoom {
   }
 }
 
-/** Builds the error for unsent records. Their outcome is known, even if that of the schema registration is not. */
+/** Builds the error for records whose schema registration failed. They were never sent, so the outcome is known. */
 function unsent(topic: string, cause: unknown): RelevoError {
   const { code, message } = callError(`sending to topic "${topic}"`, cause);
   return new RelevoError(code, message, { cause });

@@ -1,4 +1,4 @@
-/** Hands the jobs of a worker to its loops, within its concurrency. `run` has several loops; `for await` is one. */
+/** Hands a worker's jobs to its `run` handlers or its for-await loop, at most `concurrency` at a time. */
 import { Fifo } from '@relevo/base/fifo';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { WorkSession } from '@relevo/client-core/work/work-session';
@@ -45,7 +45,7 @@ export class JobFeed {
     return this.#session?.stall;
   }
 
-  /** Call it each time that the worker has joined a cluster. */
+  /** Starts fetching jobs. Call it once the worker has joined the queue, and again if the cluster is replaced. */
   start(
     member: { readonly memberId: string; readonly metadataIndex: number },
     onFailed: (error: RelevoError) => void,
@@ -106,7 +106,7 @@ export class JobFeed {
     if (this.#started.size > 0) await new Promise<void>((resolve) => (this.#onSettled = resolve));
   }
 
-  /** Releases the started jobs, and waits for the outcomes of all acknowledgements. */
+  /** Returns unfinished jobs to the queue, and waits until the leaders have answered all acknowledgements. */
   async leave(): Promise<void> {
     const session = this.#session;
     if (session && !(await isDoneBefore(this.#deps.deadline?.passed, session.leave())))
@@ -114,7 +114,7 @@ export class JobFeed {
     this.#stopListening?.();
   }
 
-  /** Drops the session. A new cluster does not know the held jobs, and must get the queue's settings first. */
+  /** Drops all streams and held jobs, which are invalid once another cluster has replaced the brokers. */
   #forgetCluster(): void {
     this.#stopListening?.();
     this.#session?.abort('another cluster has replaced all brokers');

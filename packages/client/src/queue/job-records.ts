@@ -10,7 +10,7 @@ import type { Isolation } from '../isolation.ts';
 import { bounded, deferred } from '../waiting.ts';
 import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
 
-/** The default of all admin calls. */
+/** The default timeout, the same as for other admin calls. */
 export const TIMEOUT_MS = 30_000;
 /** Offsets that are further apart are fetched separately. */
 const GAP_MAX = 1_000;

@@ -44,7 +44,7 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
   reject(reason?: unknown): Promise<void>;
   /** Starts the lock again (KIP-1222). `run` does this by itself. */
   renew(): Promise<void>;
-  /** Stores how far the job is, and starts the lock again. */
+  /** Stores a progress report for the job, and renews its lock. */
   progress(progress: JobData): Promise<void>;
 }
 

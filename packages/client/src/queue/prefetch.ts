@@ -4,7 +4,7 @@
 const AHEAD_MS = 80;
 /** The prefetch estimate is reset if the worker is busy for this long without finishing a job. */
 const SLOW_JOB_MS = 200;
-/** The prefetch estimate is reset after this long without jobs. It must exceed the round trip to a slow leader. */
+/** After this long without jobs, the measured job duration is discarded. It must exceed a slow round trip. */
 const IDLE_MS = 2000;
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 /** The weight of the latest job in the averages. */
@@ -14,9 +14,9 @@ export class Prefetch {
   readonly #max: number;
   #jobMs = 0;
   #jobBytes = 0;
-  /** The prefetch grows by at most one with each finished job, so a few fast jobs cannot make it large. */
+  /** The number of jobs measured. It caps the prefetch count, so a few fast jobs cannot cause a large prefetch. */
   #finished = 0;
-  /** When the measured job duration expires and prefetching stops, unless another job finishes before. */
+  /** If no job finishes by this time, the average job duration counts as outdated, and prefetching stops. */
   #staleMs = -Infinity;
 
   constructor(max: number) {

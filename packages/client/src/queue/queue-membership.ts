@@ -19,7 +19,7 @@ const LEAVE_MS = 2_000;
 const FAILURES_PER_WARNING = 10;
 
 export interface MembershipEvents {
-  /** Called once, and again for each cluster that replaces this one. */
+  /** Called when the worker first joins the queue, and again if it joins a new cluster at the same addresses. */
   onJoined(metadataIndex: number): void;
   onFailed(error: RelevoError): void;
 }
@@ -33,7 +33,7 @@ export class QueueMembership {
   readonly #subscription: QueueSubscription;
   #stream: MessageStream<JoinQueueRequest> | undefined;
   #timer: TimerHandle | undefined;
-  /** The cluster that has stored the settings; undefined until the first answer. */
+  /** The id of the cluster in which this worker has joined the queue; undefined before the first join. */
   #joinedClusterId: string | undefined;
   #failures = 0;
   #left: Deferred<void> | undefined;
@@ -60,8 +60,8 @@ export class QueueMembership {
     const channel = connections.channel(metadata.anyBroker.pick());
     const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
       onMessage: ({ metadataIndex }) => {
-        // Ignore answers if the cluster was replaced. The stream then times out, and the next one
-        // sends the queue's settings to the new cluster.
+        // Ignore responses if the cluster id has changed since this stream was opened. The stream
+        // then times out, and the worker rejoins, sending the queue's settings to the new cluster.
         const isCurrent = this.#stream === stream && clusterId === metadata.view.clusterId;
         if (isCurrent && this.#left === undefined) this.#onAnswer(clusterId, metadataIndex);
       },

@@ -64,8 +64,8 @@ export type JobHandler<Key, Value> = (job: Job<Key, Value>) => unknown;
 
 export interface QueueRunOptions<Key, Value> {
   /**
-   * Called with the outcome of each automatic accept. Without `error`, the job never comes again. With
-   * `error.outcomeUnknown` it may; with any other error it was not accepted. Default: errors are logged.
+   * Called once the worker has tried to accept a job whose handler succeeded. `error` means that
+   * the accept failed or, with `error.outcomeUnknown`, may have failed. Default: errors are logged.
    */
   readonly onAccepted?: (job: Job<Key, Value>, error: RelevoError | undefined) => void;
   /** Called when the handler has thrown. Default: the error is logged. */
@@ -169,7 +169,7 @@ function clusterSettings(options: QueueSettings): ReadonlyMap<string, string> {
   return settings;
 }
 
-/** Checks the arguments of `run`, and turns the older form into the usual one. Throws INVALID_ARGUMENT. */
+/** Validates the arguments of `run`, and converts `run(handler, more)` to one options object. */
 export function jobRunOptions<Key, Value>(
   first: JobRunOptions<Key, Value> | JobHandler<Key, Value>,
   more: QueueRunOptions<Key, Value>,

@@ -1,4 +1,4 @@
-/** One worker of a queue. It joins its group with `start`, its loop or `run`. */
+/** A queue worker. It joins its share group when the application calls `start` or `run`, or begins to iterate. */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
@@ -58,10 +58,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #context: JobContext<Key, Value>;
   readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
-  /** Resolves when closing need not wait for started jobs any longer. */
+  /** Resolves when the timeout of `close` expires, which ends its wait for running jobs. */
   readonly #mayLeave = deferred<void>();
   readonly #closed = deferred<void>();
-  /** Each function ends the wait of a job for its schema. */
+  /** One callback for each job that is waiting for its schema to load. Closing calls them to end the waits. */
   readonly #schemaWaits = new Set<() => void>();
   /** Resolves when the worker has joined the queue, or closes before that. */
   readonly #joined = deferred<void>();
@@ -130,7 +130,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
    * handler. Resolves when the worker is closed. Rejects if it cannot join, for example with UNKNOWN_TOPIC_OR_PARTITION.
    */
   run(options: JobRunOptions<Key, Value>): Promise<void>;
-  /** The older form, with the other options in `relevo.queue`. */
+  /** The legacy call style, in which options such as `concurrency` are passed to `relevo.queue`. */
   run(handler: JobHandler<Key, Value>, options?: QueueRunOptions<Key, Value>): Promise<void>;
   async run(
     first: JobRunOptions<Key, Value> | JobHandler<Key, Value>,
@@ -141,7 +141,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#begin();
     this.#settings = settings;
     this.#warnOfOrder(options.by);
-    // Settings are stored by joining. After `start`, the worker joins again, so that no job is handed out under the old ones.
+    // The options of `run` may change queue settings, which are sent only when joining. So if
+    // `start` has already joined, leave and join again.
     if (this.#membership !== undefined) await (this.#leftToRejoin = this.#disconnect());
     this.#join();
     const { tracing, ports } = this.#deps;
@@ -248,7 +249,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
 
   async #disconnect(): Promise<void> {
     const { near, handlersMs } = this.#deps.deadline ?? {};
-    // A handler that has acknowledged its job may still need the client.
+    // Also wait for the handlers to return: one may still use the client after acknowledging its
+    // job.
     const work = Promise.all([this.#feed.stop(), ...(handlersMs === undefined ? [] : this.#loops)]);
     await isDoneBefore(near, Promise.race([work, this.#mayLeave.promise]));
     await this.#feed.leave();
@@ -297,7 +299,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     return job;
   }
 
-  /** Renews the lock while a schema is loaded. If that fails, the worker closes, and the job loses no attempt. */
+  /** Keeps a job's lock renewed while its schema loads. If loading fails, the whole worker closes with that error. */
   async #hold(held: HeldJob, loading: Promise<void>): Promise<void> {
     const wait = deferred<void>();
     const end = (): void => wait.resolve();
@@ -311,7 +313,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#schemaWaits.delete(end);
   }
 
-  /** One loop of `run`. It does not wait for confirmations. Rejects only if `onError` throws. */
+  /** Handles jobs one at a time, without awaiting their acknowledgements. `run` starts `concurrency` such loops. */
   async #work(
     loop: number,
     handler: Handle<Key, Value>,
@@ -332,7 +334,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
         // Pass the job as the context too: its `signal` getter creates the signal only on use.
         await handler(job, job);
         this.#watch.succeeded();
-        // The handler may have acknowledged the job itself. A lost lock is reported as a failed accept.
+        // Skip the accept if the handler has acknowledged the job itself. If the lock was lost
+        // instead, go on: the accept then fails, which reports the loss.
         if (held.ended !== undefined && !job.signal.aborted) continue;
         held.origin.acknowledge(
           held,

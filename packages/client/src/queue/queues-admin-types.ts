@@ -90,11 +90,11 @@ export interface QueuePeek extends AdminCallOptions {
 
 export type PeekedJob = JobStatus & ConsumedRecord<DefaultData, DefaultData>;
 
-/** `timeoutMs` applies to each step, not to the whole redrive. */
+/** Options for resending a queue's dead letters. `timeoutMs` limits each read or write, not the whole call. */
 export interface QueueRedrive extends AdminCallOptions {
   /** Default: the dead-letter topic of the queue. */
   readonly deadLetterTopic?: string;
-  /** Where ACLs are enforced, jobs go back only to topics that the queue reads, and to these. Default: none. */
+  /** If ACLs are enforced: topics that dead letters may be resent to, besides the queue's own. Default: none. */
   readonly to?: readonly string[];
   /** The most jobs to send back. Default: all. */
   readonly limit?: number;
@@ -107,8 +107,8 @@ export interface RedrivenJobs {
   readonly redriven: number;
   /** Records that are not dead letters of this queue. */
   readonly skipped: number;
-  /** Where the jobs went. */
+  /** How many dead letters were resent to each topic. */
   readonly topics?: readonly { readonly topic: string; readonly count: number }[];
-  /** The dead letters that keep waiting, because the queue does not read their topic. Missing: none. */
+  /** How many dead letters were not resent because the queue does not read their original topic, if any. */
   readonly withheld?: readonly { readonly topic: string; readonly count: number }[];
 }

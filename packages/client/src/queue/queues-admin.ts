@@ -104,7 +104,10 @@ export class QueuesAdmin {
     await this.alter({ ...options, group, unset: [PAUSED] });
   }
 
-  /** With `execute`, moves the start offsets and forgets attempts, delays and results. Rejects with NON_EMPTY_GROUP. */
+  /**
+   * Resets the queue's offsets, and clears its jobs' attempts, delays and results. Without
+   * `execute`, it is a dry run. Rejects with NON_EMPTY_GROUP if the queue has workers.
+   */
   async reset(options: OffsetReset): Promise<readonly ResetOffset[]> {
     checkReset(options);
     return this.#groups.reset(options, options);
@@ -242,7 +245,7 @@ export class QueuesAdmin {
       );
       return mode === 'enforce';
     } catch (error) {
-      // Brokers from before ACLs do not know the call.
+      // Brokers too old to support ACLs answer UNIMPLEMENTED, so nothing is enforced there.
       const cause = error instanceof RelevoError && error.cause;
       if (cause instanceof RpcError && cause.status === 'UNIMPLEMENTED') return false;
       throw error;

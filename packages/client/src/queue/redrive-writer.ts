@@ -1,6 +1,6 @@
 /**
- * Writes the jobs of a redrive and its position in one transaction. `QUEUE.redrive` is both the consumer group that has
- * the position and the transactional id, so a redrive fences the one before it.
+ * Resends dead letters ("redrive") and commits their offsets in one transaction. The group and the
+ * transactional id are both `QUEUE.redrive`, so a new redrive fences one that is still running.
  */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
@@ -65,7 +65,7 @@ export class RedriveWriter {
     );
   }
 
-  /** After this, no earlier redrive can move the positions. */
+  /** Runs an empty transaction, to fence any other process that is resending this queue's dead letters. */
   fenceOthers(): Promise<void> {
     return this.#transact({ work: () => undefined });
   }

@@ -30,9 +30,9 @@ export interface RedriveTask {
 interface Step {
   readonly jobs: readonly NewJob[];
   readonly skipped: number;
-  /** The offset to commit: after these records, or at the first dead letter that may not be sent to its topic. */
+  /** The offset to commit in the dead-letter topic. It never passes a record that we were not allowed to resend. */
   readonly offset: number;
-  /** The offsets beyond `offset` of dead letters that were sent back, so that the next redrive skips them. */
+  /** The offsets of resent dead letters above the committed `offset`. They are stored to avoid resending them. */
   readonly later: readonly number[];
 }
 

@@ -5,8 +5,8 @@ import { TIMEOUT_MS } from './job-records.ts';
 import type { WorkerSettings } from './queue-options.ts';
 
 /**
- * Resolves when the queue has a start offset in each partition of the topics, so that it cannot skip a later job. Leaders store
- * these when a worker connects, but do not tell it.
+ * Polls until the queue has a start offset in every partition, so that no job sent afterwards is
+ * skipped. Leaders set the start offsets when a worker connects, but do not notify the worker.
  */
 export function untilStartOffsets(
   { group, topics }: WorkerSettings,

@@ -1,23 +1,23 @@
 /**
- * Receipts from before a mirror, a failover or a restore. Topic ids and leader epochs belong to one cluster, but offsets and
- * checksums move with the records. So the replicas are asked for the content alone, and the timeline says what that proves.
+ * Verifies receipts issued before a topic was mirrored, failed over or restored. Topic ids and
+ * leader epochs differ between clusters, so replicas compare only the offset and checksums.
  *
- * A token names no timeline, and a topic keeps its id through a restore and on the way back. So an offset beyond the fork of
- * that id may be a lost record or a later one. Only the producer's own batch tells them apart.
+ * A failover or restore can lose the end of a log and reuse those offsets. An equal record there
+ * may have been produced later, so the receipt is confirmed only if its whole batch is identical.
  */
 import { checkPosition, firstTimeline } from '@relevo/domain/timeline';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { Judgement, ReplicaCopy } from './verdict.ts';
 
-/** Adapts a receipt from another cluster for checking here: it gets the local topic id, and no leader epoch. */
+/** Adapts a produce receipt from another cluster: uses this cluster's topic id, and ignores the leader epoch. */
 export const localClaim = (claim: ReceiptClaim, { topic }: TopicDescription): ReceiptClaim => ({
   ...claim,
   topicId: topic?.topicId ?? '',
   leaderEpoch: -1,
 });
 
-/** Adjusts the verdict on a receipt from another cluster or timeline. Returns undefined if its topic is unrelated. */
+/** Judges a receipt that predates a mirroring, failover or restore. Undefined if it is for an unrelated topic. */
 export function judgeMoved(
   { topicId: id, partition, offset }: ReceiptClaim,
   { topic, timeline, isMirrored, config }: TopicDescription,
@@ -30,9 +30,9 @@ export function judgeMoved(
   const history = { topicId, timeline: timeline ?? firstTimeline(topicId) };
   const checked = checkPosition(history, { id, partition, offset: offset + 1 });
   if (has('identical') || local.verdict === 'unknown') return local;
-  // An unknown topic id rules the receipt out only if the topic never failed over or was restored.
-  // Otherwise it may be the id that the topic had in an intermediate cluster, which is not
-  // recorded.
+  // The receipt's topic id is unknown here. That proves it to be for another topic only if this one
+  // was never failed over or restored, as a topic does not remember its ids in all earlier
+  // clusters.
   if (checked.kind === 'unrelated' && history.timeline.ancestors.length === 0) return undefined;
   if (isMirrored && local.verdict === 'lost' && !has('different'))
     return {

@@ -58,7 +58,7 @@ export interface ReceiptCheck {
   readonly verdict: ReceiptVerdict;
   /** The verdict in words. */
   readonly message: string;
-  /** The current replicas of the partition, sorted by broker, without those that a move is still filling. */
+  /** The result from each replica, sorted by broker. New replicas that are still catching up are left out. */
   readonly replicas: readonly ReplicaCopy[];
 }
 

@@ -109,7 +109,7 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   });
 }
 
-/** Finds the receipts that may predate a mirroring, failover or restore, and looks up their topics. */
+/** Finds the receipts whose topic may have been mirrored, failed over or restored, and describes those topics. */
 async function movedClaims(
   deps: VerifyDeps,
   places: Places,
@@ -127,7 +127,7 @@ async function movedClaims(
   return new Map(claims.map((claim) => [claim, byName.get(claim.topic)]));
 }
 
-/** A replica that a move is still filling need not have the record. */
+/** Returns the replicas that should have a record: all except those that a reassignment is still copying. */
 const holdersOf = (place: PartitionMetadata | undefined): readonly number[] =>
   place?.replicas.filter((id) => !place.adding.includes(id) || place.isr.includes(id)) ?? [];
 
@@ -143,7 +143,7 @@ const lookup = ({ timeoutMs, signal }: Asking): Parameters<Metadata['anyBroker']
   signal,
 });
 
-/** Where the partitions of receipts are. */
+/** Looks up, in a metadata response, the partition that a produce receipt refers to and its brokers. */
 class Places {
   readonly #metadata: ClusterMetadata;
   readonly #partitions = new Map<string, PartitionMetadata>();

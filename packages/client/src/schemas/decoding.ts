@@ -1,6 +1,6 @@
 /**
- * Reads the records of defined topics in two steps. Getting a decoder needs the registry, and calling it does not.
- * Every error except `SchemaPending` means that the record is invalid.
+ * Decodes records of topics from `defineTopic`. Creating a record's decoder needs the schema
+ * registry; running it does not. Any error except `SchemaPending` means that the record is invalid.
  */
 import type { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
@@ -42,7 +42,7 @@ export function recordDecoder(
   return decode;
 }
 
-/** Returns the decoder for a key or value. Without a registry, it assumes that the reader's schema wrote the data. */
+/** Returns the decoder for a key or value. Without a registry, the data is assumed to be in the local schema. */
 export function partDecoder(
   { name, subject, schema, serializer, isNullable }: TopicPart,
   record: Fields<Buffer | null>,
@@ -93,8 +93,8 @@ function readerOf(schema: AnySchema, writer: Writer, warn?: (finding: Finding) =
     try {
       return read(payload);
     } catch (cause) {
-      // A SchemaError blames the program's own schema, for example for an asynchronous check. It is
-      // matched by name, because each bundle has its own class.
+      // A SchemaError means that the application's schema is unusable, not that the record is
+      // invalid. Compare by name, because `instanceof` fails if the class is bundled twice.
       if (!(cause instanceof Error && cause.name === 'SchemaError')) throw cause;
       throw new SchemaPending(
         Promise.reject(new RelevoError('INVALID_SCHEMA', cause.message, { cause })),

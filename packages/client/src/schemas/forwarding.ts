@@ -8,11 +8,11 @@ import type { Payload } from '@relevo/schema/schema';
 import type { Fields, Topic, TopicPart } from './topic.ts';
 import { warnerOf } from './warnings.ts';
 
-/** What a record's key and value were before and after their schema's transforms, if those changed them. */
+/** A consumed key and value, each before and after its schema's transforms (such as zod's `.transform()`) ran. */
 export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } & {
-  /** Whether user code has computed the output value. If it equals the consumed value, that may be coincidence. */
+  /** Whether the value to produce comes from user code, rather than being the consumed value passed through. */
   readonly isRemade?: boolean;
-  /** Whether the output field at `path` is independent of the consumed record. It reruns user code to find out. */
+  /** Whether user code sets the output field at `path` to the same value whatever the input record is. */
   readonly isConstant?: (value: unknown, path: readonly (string | number)[]) => boolean;
 };
 
@@ -54,7 +54,7 @@ export function inputFor(
   if (name === 'value' && takes !== undefined)
     return takes === 'input' ? data : schema.inputOf(data, { kind: takes, source });
   if (reading === undefined) return data;
-  // Streams hold their keys as text, so keys cannot be compared by object identity.
+  // Always undo a key's transforms. Stream keys are re-parsed from text, so `Object.is` is no test.
   if (name === 'key') return schema.inputOf(data, { kind: 'read', source });
   const isConstant = (path: readonly (string | number)[]): boolean =>
     read?.isConstant?.(data, path) === true;
@@ -71,19 +71,19 @@ export function inputFor(
   return input;
 }
 
-/** The warning for a primitive output that equals the consumed value: it may be a copy, or a new value. */
+/** The warning for a produced primitive that equals the consumed value, so its schema transform is not reapplied. */
 const BARE_COPY =
   "equals the value that was read, so it counts as a copy, and is not converted again; if it is a new value, define the topic with { takes: 'input' }, and otherwise with { takes: 'output' }";
 
 /**
- * The value schemas for which a primitive output that equals the consumed value is assumed to be a
- * copy of it. Remembering that saves running the user's code again for each record to find out.
+ * The value schemas for which user code was found to produce a consumed primitive unchanged. This
+ * caches the finding, because checking it means running the user's code a second time.
  */
 const takesBareCopies = new WeakSet<TopicPart>();
 
 const warned = new WeakSet<TopicPart>();
 
-/** Warns if a schema transform may be applied twice. It is no error, as the value may also be a valid new input. */
+/** Warns if a schema transform will change a produced value that may already have been transformed when consumed. */
 export function warnOfConversion(
   { name, takes }: Topic,
   part: TopicPart,

@@ -1,4 +1,4 @@
-/** Encodes keys both as sent and in canonical form, until the registry has said which form their topic uses. */
+/** Canonical key encoding, which gives equal keys equal bytes. The registry says whether a topic uses it. */
 import { Buffer } from 'node:buffer';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { framed } from '@relevo/schema/framing';
@@ -17,7 +17,7 @@ import type { Topic } from './topic.ts';
 
 export interface Keyed {
   key: FieldInput;
-  /** The key's encoding for a topic with canonical keys. JSON properties are put into the schema's order later. */
+  /** An alternative encoding, in which equal keys get equal bytes. It replaces `key` if the topic requires that. */
   canonicalKey?: Payload | undefined;
 }
 
@@ -26,7 +26,7 @@ type AnySchema = TypedSchema<never, unknown>;
 const SCALARS: readonly unknown[] = ['string', 'number', 'integer', 'boolean'];
 const known = new WeakMap<object, boolean>();
 
-/** Whether equal keys of this schema could have different bytes. */
+/** Whether equal keys of this schema can encode differently, because of the order of properties or map entries. */
 export function hasKeyForms(
   schema: Pick<AnySchema, 'schemaType' | 'definition' | 'hasMaps'>,
 ): boolean {
@@ -49,7 +49,9 @@ export async function firstKeyMetadata(
   if (keyForm !== undefined) return keyForm === 'canonical' ? CANONICAL_KEYS : '';
   const deleted = await unlessMissing(schemas.get({ ...query, deleted: true }));
   if (deleted !== undefined) return deleted.metadata;
-  // With the schema id in a header, keys may have to match the bytes of older, schemaless keys.
+  // If the schema id is in a header, new keys can have the same bytes as keys written before the
+  // topic had a schema. Canonical encoding could move them to other partitions, so it needs an
+  // empty topic.
   return schemaIdIn === 'payload' || (await isEmpty()) ? CANONICAL_KEYS : '';
 }
 

@@ -30,7 +30,7 @@ const UNKNOWN_ID_MS = 5_000;
 const AS_SENT =
   "the topic has its keys as they are sent, so write their properties in one order everywhere; { keyForm: 'as-sent' } turns this warning off";
 
-/** A schema is being loaded, or cannot be used. This says nothing about the record, so it must not be skipped. */
+/** Thrown if a record's schema is still loading or unusable. The record may be valid, so it must not be skipped. */
 export class SchemaPending extends Error {
   override readonly name = 'SchemaPending';
   /** Decode the record again when this resolves. It rejects if waiting cannot help, for example without the right to read. */
@@ -66,7 +66,7 @@ export class Registry {
     this.#admin = new SchemasAdmin(new AdminCalls(deps));
   }
 
-  /** Writes the ids into the room that `encodeRecord` has left for them. False: call `register` first. */
+  /** Fills the schema ids into an encoded record. Returns false if they are not known yet; call `register` then. */
   writeIds(record: Fields<FieldInput> & Keyed, topic: Topic): boolean {
     if (record.canonicalKey !== undefined) this.#current().keyForms.get(topic)?.(record);
     return this.#writeId(record, topic, topic.key) && this.#writeId(record, topic, topic.value);

@@ -72,8 +72,9 @@ export class SchemasAdmin {
 
   /**
    * Returns the version that has this schema, and adds one if there is none. Rejects with
-   * INVALID_SCHEMA or INCOMPATIBLE_SCHEMA. If `lookUp` finds the definition with a different text,
-   * the new text is added only if that version is the latest, and the registry agrees.
+   * INVALID_SCHEMA or INCOMPATIBLE_SCHEMA. A generated JSON Schema (from zod, say) that differs
+   * only cosmetically from a version reuses it, unless that is the latest and a new one can be
+   * added.
    */
   async register(schema: NewSchema): Promise<SubjectVersion> {
     const request = checkedSchema('register', schema);
@@ -86,7 +87,8 @@ export class SchemasAdmin {
     if (known === undefined) return add();
     if (!known.isRenewable) return known.version;
     return add().catch((error: unknown) => {
-      // Without the right to add a version, or in a read-only subject, the known version still serves.
+      // If the new text cannot be registered (a read-only subject, say), use the equivalent
+      // version.
       if (error instanceof RelevoError && !schema.signal?.aborted) return known.version;
       throw error;
     });
@@ -107,7 +109,7 @@ export class SchemasAdmin {
     return this.#read(methods.checkSchema, request, what, schema);
   }
 
-  /** Deletes `version`, or all versions, and returns their numbers. The list is empty if the first answer was lost. */
+  /** Deletes `version`, or all versions. Returns their numbers, or `[]` if a retry found them already deleted. */
   async delete(deletion: SchemaDeletion): Promise<readonly number[]> {
     const request = checked('delete', deletion, wire.deleteVersionsRequest);
     const what = `deleting from subject "${text('subject', request.subject)}"`;
@@ -141,7 +143,7 @@ export class SchemasAdmin {
     return this.#calls.call(methods.alterSubjectSettings, request, what, change).catch(explain);
   }
 
-  /** Who has sent invalid records to a topic that counts or refuses them. */
+  /** Lists the producers that have sent records that failed the topic's schema validation. */
   async violations(topic: string, options: AdminCallOptions = {}): Promise<SchemaViolations> {
     checkTopic(topic);
     checkCall('call of schemas.violations', options);
@@ -149,7 +151,7 @@ export class SchemasAdmin {
     return this.#read(methods.listViolations, { topic }, what, options);
   }
 
-  /** Finds a schema's version. `isRenewable` means that it is the latest, and equivalent but with a different text. */
+  /** Finds the version with this schema. `isRenewable` is true if that is the latest and differs only cosmetically. */
   async #find(
     request: wire.NewSchema,
     call: AdminCallOptions,

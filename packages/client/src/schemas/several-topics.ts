@@ -1,4 +1,4 @@
-/** Readers of several defined topics. These are only types: a record is a union, which its `topic` narrows. */
+/** Types for consuming several `defineTopic` topics at once. Records form a union, discriminated by `topic`. */
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import type { Consumer, RecordStream } from '../consumer/consumer.ts';
 import type { GroupConsumer } from '../group/group-consumer.ts';
@@ -18,14 +18,14 @@ export type JobOf<From extends Topic> = From extends unknown
   ? Job<TopicKey<From>, TopicValue<From>> & { readonly topic: From['name'] }
   : never;
 
-/** Makes an overload fit only a union of topics. */
+/** `unknown` if `From` is a union, else `never`. It restricts an overload to calls with several topics. */
 export type IfSeveral<From, All = From> = From extends unknown
   ? [All] extends [From]
     ? never
     : unknown
   : never;
 
-/** The same options, whose callbacks get `Item` in place of a record. */
+/** `Options`, with the record parameter of each callback changed to the type `Item`. */
 type Taking<Options, Item> = { [Name in keyof Options]: CallbackTaking<Options[Name], Item> };
 type CallbackTaking<Option, Item> = Option extends (
   first: infer First,

@@ -27,7 +27,7 @@ export interface TopicOptions<
   readonly value: Value;
   /** The schema or serializer of the keys. With a schema, each record needs a key. Default: UTF-8 text, or null. */
   readonly key?: Key;
-  /** Whether a value with a schema can be null. Default: false, so such a record is invalid. */
+  /** Whether null values (tombstones) are allowed although the value has a schema. Default: false. */
   readonly tombstones?: Tombstones;
   /** Default: `TOPIC-key`. */
   readonly keySubject?: string;
@@ -37,9 +37,15 @@ export interface TopicOptions<
   readonly register?: boolean;
   /** Where written records name their schema. Readers accept both. Default: payload. */
   readonly schemaIdIn?: 'payload' | 'header';
-  /** Whether values are given before or after their transforms. Default: before, and a field that could be either is refused. */
+  /**
+   * Whether sent values are the `input` or the `output` of the schema's transforms (such as zod's).
+   * Default: input, but a field is refused if it is unclear whether it was already transformed.
+   */
   readonly takes?: Takes;
-  /** The form of the keys, if this definition registers their first schema. Default: canonical, where that moves no key. */
+  /**
+   * `canonical` gives equal keys equal bytes. It applies only when the first key schema is
+   * registered. Default: canonical, unless that could move existing keys to other partitions.
+   */
   readonly keyForm?: 'canonical' | 'as-sent';
 }
 
@@ -87,15 +93,15 @@ export type TopicRecord<To extends Topic> = Omit<
   readonly value: Accepted<To['value']>;
 } & (null extends Accepted<To['key']> ? unknown : { readonly key: unknown });
 
-/** Records of which each fits its own topic. */
+/** A tuple of records to send, in which each record is type-checked against its own topic. */
 export type TopicRecords<To extends readonly Topic[]> = readonly [
   ...{ [At in keyof To]: TopicRecord<To[At]> },
 ];
 
 /**
- * The parameter type of the last overload of `send`, which only improves compiler errors.
- * TypeScript reports just the last overload, so this type lets it name the wrong field of a typed
- * record. If `To` is not a topic, as in `Parameters<…>`, it is `Untyped`.
+ * The parameter type of the last overload of `send`. If no overload matches, TypeScript shows only
+ * the last one's error, and this type makes that error point at the record's wrong field. It falls
+ * back to `Untyped` if `To` is not a topic.
  */
 export type Reported<To, Untyped> = unknown extends To
   ? Untyped

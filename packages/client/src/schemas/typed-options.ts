@@ -75,7 +75,7 @@ interface Sources {
 
 const STRATEGY_PREFIX = 'io.confluent.kafka.serializers.subject.';
 
-/** Replaces `defineTopic` results in options by their names, and returns a decoder. The caller checks the rest. */
+/** Returns the options with topic names in place of `defineTopic` objects, and a decoder for those topics. */
 export function withNames<Options extends Sources>(
   options: Options | Sources,
   deps: RegistryDeps,
@@ -119,7 +119,7 @@ export function withNames<Options extends Sources>(
   return [{ ...options, ...named } as Options, decoderOf];
 }
 
-/** Adds the settings with which brokers refuse records that do not fit. Those in `config` take precedence. */
+/** Adds the topic settings that turn on the brokers' schema validation. Settings in `config` take precedence. */
 export function withValidation(topic: Topic, config: TopicConfig = {}): TopicConfig {
   const added: Record<string, string> = {};
   for (const { name, schema, subject } of [topic.key, topic.value]) {

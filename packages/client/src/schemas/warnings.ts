@@ -1,4 +1,4 @@
-/** Emits schema warnings as process warnings, which also show in tests. Topic definitions have no client's logger. */
+/** Emits schema warnings as Node.js process warnings, because `defineTopic` has no client, and so no logger. */
 import type { RecordPart } from '@relevo/schema/framing';
 import { findingText } from '@relevo/schema/schema';
 import type { Finding } from '@relevo/schema/schema';
@@ -6,7 +6,7 @@ import type { Finding } from '@relevo/schema/schema';
 // oxlint-disable-next-line no-restricted-globals -- A warning reads nothing from the environment.
 export const emitWarning = (text: string): void => process.emitWarning(text, 'RelevoWarning');
 
-/** Returns a function that reports each message once, with the first field that it concerns. */
+/** Returns a function that emits schema warnings for a topic's key or value, and skips repeated messages. */
 export function warnerOf(topic: string, part: RecordPart): (finding: Finding) => void {
   const reported = new Set<string>();
   return (finding) => {

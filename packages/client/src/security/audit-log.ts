@@ -18,7 +18,7 @@ export interface AuditQuery extends AdminCallOptions {
 export type AuditDeps = RecordsDeps;
 
 const POLL_MS = 250;
-/** How many event ids are kept to drop duplicates. These are close together, as a node writes one batch at a time. */
+/** How many recent event ids are remembered to drop duplicates. A duplicate follows soon after its original. */
 const IDS_KEPT = 100_000;
 
 export async function* readAudit(
@@ -40,7 +40,8 @@ export async function* readAudit(
   let offset: number | undefined;
   for (;;) {
     try {
-      // Unlike a look-up of offsets, this tells a missing right from a missing topic.
+      // Describe the topic first: unlike `listOffsets`, that distinguishes "denied" from "not
+      // found".
       if (offset === undefined) await deps.describeTopic(AUDIT_TOPIC, call);
       const until = await offsetAt('latest');
       offset ??= await offsetAt(Math.floor(fromMs));
@@ -67,7 +68,8 @@ export async function* readAudit(
           { cause: error },
         );
       }
-      // The first event creates the topic.
+      // A missing topic is no error: the audit topic is created only when the first event is
+      // logged.
       if (error.code === 'UNKNOWN_TOPIC_OR_PARTITION') offset = undefined;
       else if (!follow || error.code !== 'TIMED_OUT') throw error;
     }

@@ -9,9 +9,9 @@ import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { AuthenticateResponse } from '@relevo/rpc/gen/client/security';
 import type { SaslOptions } from './connection-options.ts';
 
-/** A new token is asked for when this part of the old one's remaining time has passed. */
+/** An OAuth token is refreshed after this fraction of its lifetime. */
 const TOKEN_USE = 0.8;
-/** The minimum time between calls of the token provider. One that hangs is called again after `PROVIDER_WAIT_MS`. */
+/** The minimum time between two calls of the user's OAuth token provider. */
 const PROVIDER_INTERVAL_MS = 250;
 const PROVIDER_WAIT_MS = 10_000;
 
@@ -71,7 +71,7 @@ function bearer(
   };
 }
 
-/** The client's side of RFC 5802. The ticket is good until `onEnd`. */
+/** Logs in with SCRAM (RFC 5802). Resolves to a ticket that authenticates calls until `onEnd` is called. */
 function scram(
   channel: Channel,
   {

@@ -36,7 +36,7 @@ export interface Grant extends Tasks, AdminCallOptions {
 export interface RightsQuestion extends AdminCallOptions {
   /** Default: the user of this client. */
   readonly user?: string;
-  /** The roles in the user's token. `host` is the user's IP address. */
+  /** The roles that the user's login token would carry. */
   readonly roles?: readonly string[];
   readonly host?: string;
 }
@@ -57,7 +57,7 @@ export interface RoleMember {
   readonly user: string;
 }
 
-/** A limit on each broker: for a user, a client id, both, or an IP address. The empty name is the default for each of them. */
+/** A per-broker rate limit for a user, a client id, both, or an IP address. An empty string sets the default quota. */
 export interface Quota {
   readonly user?: string | undefined;
   readonly clientId?: string | undefined;
@@ -68,14 +68,14 @@ export interface Quota {
     | 'controller_mutation_rate'
     | 'connection_creation_rate'
     | 'request_percentage';
-  /** Per second. Null removes the quota. */
+  /** The allowed amount per second. Null removes the quota. */
   readonly rate: number | null;
 }
 
 const CALL = { timeoutMs: true, signal: true } as const;
 const QUESTION = { user: true, roles: true, host: true, ...CALL } as const;
 
-/** A change resolves when it holds on all live brokers. */
+/** Manages users, ACLs, roles and quotas. A change resolves once all live brokers have applied it. */
 export class SecurityAdmin {
   readonly #calls: ControllerCalls;
   readonly #records: AuditDeps;
@@ -127,12 +127,12 @@ export class SecurityAdmin {
     await this.#alter({ deleteUsers: [text('user', options.user)] }, options);
   }
 
-  /** Adds the rules that the tasks need, and returns them. */
+  /** Adds the ACL rules needed for the activities in `grant`, such as `produce` or `consume`, and returns them. */
   allow(grant: Grant): Promise<Acl[]> {
     return this.#add(grant, false);
   }
 
-  /** Adds rules that forbid the tasks, whatever other rules allow. */
+  /** Adds ACL rules that deny the activities in `grant`, such as `produce`. They override any allow rule. */
   deny(grant: Grant): Promise<Acl[]> {
     return this.#add(grant, true);
   }
@@ -149,7 +149,7 @@ export class SecurityAdmin {
   }
 
   async acls(options: AdminCallOptions = {}): Promise<readonly Acl[]> {
-    // Brokers store only known actions and types.
+    // The cast is safe, because brokers store only ACLs with valid actions and resource types.
     return (await this.#describe('acls', options)).acls as readonly Acl[];
   }
 
@@ -168,11 +168,12 @@ export class SecurityAdmin {
     );
   }
 
-  /** Checks each right that tasks such as `produce` need for a user. For `orders.*`, it checks one matching name. */
+  /** Checks if a user has each right needed to `produce`, `consume` and so on. A prefix is tested with one name. */
   async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
     checkNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
     const needed = rightsFor(options);
-    // Clients also need `describe`. Reading and writing imply it, unless a rule denies it.
+    // Also check `describe`. It comes with `read` and `write`, so report it only if a rule denies
+    // it.
     const implied = needed.filter(
       ({ task, action }) => task !== 'rights' && (action === 'read' || action === 'write'),
     );
@@ -273,7 +274,7 @@ export class SecurityAdmin {
     return readAudit(this.#records, query);
   }
 
-  /** The rights that were used while `acl.mode` was `learn`, and are still missing. Changes nothing. */
+  /** Suggests ACL rules for the requests that, according to the audit log, only `acl.mode=learn` has let through. */
   async suggest(
     options: Omit<AuditQuery, 'follow'> & { readonly user?: string } = {},
   ): Promise<Suggestions> {

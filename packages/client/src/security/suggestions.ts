@@ -1,4 +1,7 @@
-/** The smallest rules for what clients have used while `acl.mode` was `learn`. */
+/**
+ * Derives minimal ACL rules from the audit log. With `acl.mode=learn`, brokers log requests instead
+ * of denying them.
+ */
 import { printable } from '@relevo/base/printable';
 import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
@@ -14,16 +17,18 @@ import type { RightPattern } from './tasks.ts';
 
 export interface Suggestions {
   /**
-   * Each is an argument for `allow`. Only the transactional ids that the SDK generates become prefixes: they change at each start.
-   * A level of an MQTT name that is the client id, and not the user, becomes `{clientId}`.
+   * The suggested rights of each user, ready to pass to `allow`. Resource names are exact, except
+   * that generated transactional ids become prefixes, and a client id in an MQTT topic becomes
+   * `{clientId}`.
    */
   readonly grants: readonly { readonly user: string; readonly rights: readonly RightPattern[] }[];
   /** Rights that were used, but are not suggested. */
   readonly skipped: readonly (Right & {
     readonly user: string;
     /**
-     * `anonymous`: the client has not logged in. `denied`: a rule forbids it. `name`: that of the user or resource is `*`,
-     * empty, too long or has control characters, or an MQTT rule would not take it literally.
+     * `anonymous`: the client had not logged in. `denied`: a deny rule forbids the right. `name`:
+     * the user or resource name cannot go into a rule, as it is empty, too long, unprintable or a
+     * wildcard.
      */
     readonly reason: 'anonymous' | 'denied' | 'name';
   })[];

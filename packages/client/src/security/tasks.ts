@@ -1,4 +1,4 @@
-/** What a service does, and the rights that this needs. */
+/** Maps high-level "tasks", such as `produce` or `consume`, to the ACL rights that they need. */
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import { validateMqttRule } from '@relevo/domain/mqtt-rules';
@@ -17,16 +17,19 @@ export interface Tasks {
   readonly produce?: Names;
   /** Reads these topics: alone, in a group or as jobs. */
   readonly consume?: Names;
-  /** Is a member of these groups, or a worker of these queues. */
+  /** The consumer groups and queues that the user may join. */
   readonly group?: Names;
   /**
-   * Runs transactions with these transactional ids. A producer without one needs `CLIENT_ID-*`.
-   * A processor needs `processor:*`, after its `transactionalIdPrefix`.
+   * The transactional ids that the user may use. For a producer without a `transactionalId`, give
+   * `CLIENT_ID-*`. For a processor, give its `transactionalIdPrefix` followed by `processor:*`.
    */
   readonly transact?: Names;
   /** Creates, configures and deletes these topics. */
   readonly manage?: Names;
-  /** Configures and deletes these groups or queues. Resetting their offsets needs `group` and `consume` instead. Changing offsets also needs `consume`. */
+  /**
+   * The groups or queues that the user may configure and delete. Resetting their offsets needs the
+   * tasks `group` and `consume` instead; any other change of offsets needs `consume` too.
+   */
   readonly manageGroup?: Names;
   /** Reads the schemas of these subjects. `produce` and `consume` include that for TOPIC-key and TOPIC-value, but not for their references. */
   readonly readSchema?: Names;
@@ -38,13 +41,17 @@ export interface Tasks {
   readonly mqttPublish?: Names;
   /** Receives over MQTT what matches these filters. A shared subscription also needs `group`. */
   readonly mqttSubscribe?: Names;
-  /** Sees the cluster, its metrics, and all topics, groups and transactions, but no records. */
+  /** Lets the user describe the cluster, its metrics, and all topics, groups and transactions, but not read records. */
   readonly monitor?: boolean;
-  /** Is the login of another cluster's mirror, and gets the exact state of the groups that it may describe, in the topics that it may read. */
+  /**
+   * For the user with which another cluster mirrors this one. It lets the mirror copy the exact
+   * state of groups, limited to the groups that the user may describe and the topics that it may
+   * read.
+   */
   readonly mirror?: boolean;
-  /** Changes the cluster: its settings, brokers and replicas, and also users and rights. */
+  /** Lets the user change the cluster's settings, brokers and replicas, and also its users and ACLs. */
   readonly operate?: boolean;
-  /** Single rights, where a task would give too much. */
+  /** Individual ACL rights, for when a bundle such as `produce` or `manage` would grant too much. */
   readonly rights?: readonly RightPattern[];
 }
 
@@ -81,7 +88,7 @@ export const TASK_NAMES = Object.fromEntries(
   [...TASKS, 'rights'].map((task) => [task, true]),
 ) as NamesOf<Tasks>;
 
-/** Throws INVALID_ARGUMENT without a task. */
+/** Lists the ACL rights needed for tasks such as `produce`. Throws INVALID_ARGUMENT if `tasks` is empty. */
 export function rightsFor(tasks: Tasks): NeededRight[] {
   const ofTasks = TASKS.flatMap((task) =>
     patternsOf(task, tasks).flatMap((pattern) =>

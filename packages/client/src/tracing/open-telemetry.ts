@@ -49,7 +49,8 @@ export class OpenTelemetry implements Tracing {
         try {
           accumulator.submit({ ...checked, headers, trace: undefined }, handle);
         } catch (error) {
-          // For `send`, the span gets the error when the promise is rejected. `enqueue` has none.
+          // `send` records errors on the span through its promise. `enqueue` has no promise, so do
+          // it here.
           if (handle === undefined) noteError(span, error);
           throw error;
         } finally {
@@ -79,7 +80,7 @@ export class OpenTelemetry implements Tracing {
     records: readonly TracedRecord[],
     work: Work<Result>,
   ): Promise<Result> {
-    // Use the root context: the active one belongs to whatever happened to wake the client.
+    // Use the root context: the active one may be that of unrelated code that triggered this fetch.
     return runIn(this.#process(records, ROOT_CONTEXT, { [GROUP]: group }), ROOT_CONTEXT, work);
   }
 
@@ -129,11 +130,11 @@ export class OpenTelemetry implements Tracing {
   }
 }
 
-/** Gets the tracer each time. With the bundled copy of the API, a cached one would miss a provider registered later. */
+/** Does not cache the tracer, because the application may register its OpenTelemetry provider later. */
 const startSpan = (name: string, options: SpanOptions, parent: Context): Span =>
   trace.getTracer('@relevo/client').startSpan(name, options, parent);
 
-/** Puts the span's context into the headers. Without a tracer provider it has no ids, and the context is removed. */
+/** Sets the trace headers from `span`. If that is a no-op span (no tracer provider), it removes them instead. */
 const withSpan = (headers: PreparedRecord['headers'], span: Span): PreparedRecord['headers'] =>
   isSpanContextValid(span.spanContext())
     ? withContext(headers, span.spanContext())

@@ -1,4 +1,4 @@
-/** What the client tells a tracer. It has no types of OpenTelemetry, so applications need none. */
+/** The client's tracing interface. It uses no OpenTelemetry types, so applications need not install them. */
 import type { PreparedRecord, RecordTracing } from '../producer/prepared-record.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 
@@ -20,15 +20,15 @@ export interface RecordSpan extends RecordTracing {
 export interface Tracing extends RecordTracing {
   /** Starts the span for processing a consumed record. Unlike with `handle`, the caller must end it. */
   begin(group: string, record: TracedRecord): RecordSpan;
-  /** Adds tracing to an outgoing record, without making the active span its parent. */
+  /** Prepares an outgoing record for tracing. Its span will not be a child of the currently active span. */
   preparedAsRoot(record: PreparedRecord): PreparedRecord;
-  /** Runs a handler that the client calls. */
+  /** Runs a record handler in a new span, ignoring the currently active span. */
   handle<Result>(
     group: string,
     records: readonly TracedRecord[],
     work: Work<Result>,
   ): Promise<Result>;
-  /** Runs the body of a loop of the application, which may have a span of its own. */
+  /** Implements `Relevo.traced`: runs `work` in a new span for these records, within the caller's trace context. */
   process<Result>(records: readonly TracedRecord[], work: Work<Result>): Promise<Result>;
   transaction<Result>(work: Work<Result>): Promise<Result>;
 }

@@ -44,7 +44,10 @@ export class OpenTransaction {
     return this.#hasWrites;
   }
 
-  /** `outcome` gets the receipt, or the first failure of the transaction, and whether this record has caused it. */
+  /**
+   * Sends a record in the transaction. `reject` gets the transaction's first error; `isCause` if it
+   * is this record's.
+   */
   add(
     record: PreparedRecord,
     outcome: {
@@ -72,7 +75,7 @@ export class OpenTransaction {
     }
   }
 
-  /** Adds a write of offsets, unless the transaction has failed. */
+  /** Calls `write`, which sends consumer offsets, and makes the commit wait for it. Does nothing after a failure. */
   addOffsets(write: () => Promise<void>): void {
     if (this.#state === 'failed') return;
     this.#beginWrite();

@@ -41,7 +41,7 @@ export interface ListedTransaction {
 export interface ListedTransactions {
   /** Sorted by id. */
   readonly transactions: readonly ListedTransaction[];
-  /** Coordinators that did not answer, so the list is incomplete. -1: some ids have no coordinator. */
+  /** The coordinators that did not answer, so their transactions are missing. -1 stands for one not yet elected. */
   readonly missingBrokers: readonly number[];
 }
 
@@ -54,11 +54,11 @@ export interface DescribedTransaction extends ListedTransaction {
 export interface DescribedProducer extends TopicPartition {
   readonly producerId: number;
   readonly producerEpoch: number;
-  /** Undefined: it has written nothing in this epoch. */
+  /** The sequence number of the producer's last record; undefined if it has written none in its current epoch. */
   readonly lastSequence: number | undefined;
   /** Ms since 1970 UTC. */
   readonly lastTimestampMs: number;
-  /** From the last marker; undefined: there was none. */
+  /** The coordinator epoch in this producer's last transaction marker; undefined if there is no marker. */
   readonly coordinatorEpoch: number | undefined;
   /** The offset and time (ms since 1970 UTC) of the first record of its open transaction; undefined: none is open. */
   readonly transaction: { readonly startOffset: number; readonly startedMs: number } | undefined;
@@ -80,7 +80,7 @@ export interface ProducersQuery extends AdminCallOptions {
 }
 
 export interface HangingQuery extends AdminCallOptions {
-  /** Default: all. */
+  /** The topic to search for hanging transactions. Default: all topics. */
   readonly topic?: string | undefined;
   /** Only transactions that have been open for at least this long, ms. Default: 0. */
   readonly minOpenMs?: number | undefined;

@@ -46,7 +46,9 @@ export class TransactionCalls<Key, Value> {
     this.#deps = deps;
     if (this.#id === undefined) return;
     this.#checkIdempotent();
-    // Fence the previous producer now: its open transaction may block the input of our first one.
+    // Fence the previous producer with this id now, not at our first transaction. If it left one
+    // open, that may block the very records that the application must read before it starts a
+    // transaction.
     this.#transactor = this.#newTransactor();
     deps.producers.idHolders.add(this);
     this.#transactor.holdId(() => deps.producers.idHolders.delete(this));
@@ -56,7 +58,10 @@ export class TransactionCalls<Key, Value> {
     return this.#transactor?.bufferedBytes ?? 0;
   }
 
-  /** Throws if a transaction calls its own producer: a send would bypass it, and a nested one would deadlock. */
+  /**
+   * Throws inside this producer's transaction callback. There, `producer.send` would write outside
+   * of the transaction, and `producer.transaction` would deadlock.
+   */
   checkOutside(): void {
     if (!this.#scope.isInside) return;
     const message =
@@ -129,7 +134,8 @@ export function transactionOf<Key, Value>(
   function send(input: readonly Input[]): Promise<Receipt[]>;
   function send(input: Input | readonly Input[]): Promise<Receipt | Receipt[]> {
     const sent = start(input);
-    // Suppress the unhandled rejection only while the transaction can still report the failure.
+    // Callers need not await `send`, as its error fails the transaction, unless that is already
+    // complete.
     if (!open.isComplete) sent.catch(() => undefined);
     return sent;
   }

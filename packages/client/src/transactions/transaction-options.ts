@@ -34,17 +34,18 @@ export interface TransactionOptions {
    */
   readonly consumer?: Pick<GroupConsumer, 'group' | 'member'>;
   /**
-   * How often the function may run, 1 to 1,000. It runs again, in a new transaction, only after TRANSACTION_ABORTED. Requests
-   * are always repeated through failovers, without running it again. Default: 1, because it may have other effects.
+   * How many times the callback may run, 1 to 1,000. It is rerun, in a new transaction, only after
+   * TRANSACTION_ABORTED; a broker failover alone does not rerun it. Default: 1, because the
+   * callback may have side effects.
    */
   readonly attempts?: number;
-  /** Aborts the transaction with ABORTED, unless the commit has begun. A call that waits for its turn fails when it gets it. */
+  /** Fails the transaction with ABORTED, unless its commit has begun. A queued one fails only when it would start. */
   readonly signal?: AbortSignal;
 }
 
 const NAMES: NamesOf<TransactionOptions> = { consumer: true, attempts: true, signal: true };
 
-/** Throws INVALID_ARGUMENT, like the other checks. */
+/** Validates the arguments of `producer.transaction`. Throws INVALID_ARGUMENT. */
 export function checkTransaction(work: unknown, options: TransactionOptions): void {
   if (typeof work !== 'function')
     throw invalid('the first argument of transaction', 'a function', work);

@@ -1,7 +1,7 @@
-/** Tells calls from the function of a transaction apart from calls that only happen at the same time. */
+/** Detects whether code was called from inside a transaction's callback, or merely runs concurrently with it. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-/** The transaction callbacks that enclose the running code. It is global, as each instance slows down promises. */
+/** The transaction callbacks that enclose the running code. Shared, as each AsyncLocalStorage slows all promises. */
 const storage = new AsyncLocalStorage<readonly Call[]>();
 let running = 0;
 

@@ -1,6 +1,7 @@
 /**
- * A producer's conversation with its transaction coordinator. Each transaction has its own epoch (KIP-890), so brokers refuse
- * a late batch of an earlier one. `#due` is the call that must succeed before the next transaction can begin:
+ * A producer's calls to its transaction coordinator. Each transaction has its own epoch (KIP-890),
+ * so brokers refuse a late batch of an earlier one. Depending on a call's answer, another call
+ * (`#due`) must succeed before the next transaction can begin:
  *
  *   call             answer                   due next
  *   any              a new epoch              nothing
@@ -9,7 +10,7 @@
  *   commit           TRANSACTION_ABORTABLE    abort
  *   commit, abort    another refusal          init, with the current epoch (KIP-360)
  *
- * After `renewalMs` without an answer, init is due too, because the coordinator may have forgotten the id.
+ * After `renewalMs` of inactivity, init is also due, because the transactional id may have expired.
  */
 import { assert } from '@relevo/base/assert';
 import { producerEpoch, producerId } from '@relevo/base/ids';
@@ -24,7 +25,7 @@ import { callCoordinator } from './coordinator-call.ts';
 
 export interface TransactionSettings {
   readonly transactionalId: string;
-  /** Whether the transactional id is random. Then only an operator, or a delayed duplicate request, can fence it. */
+  /** Whether the SDK generated the transactional id at random, so that no other producer can be using it. */
   readonly isRandomId: boolean;
   readonly timeoutMs: number;
   readonly producer: ProducerSettings;
@@ -34,9 +35,9 @@ type Call = 'init' | 'commit' | 'abort';
 
 const VERBS = { init: 'beginning', commit: 'committing', abort: 'aborting' } as const;
 
-/** An id is renewed after this many transaction timeouts without use. */
+/** An idle transactional id is re-initialised after this multiple of the transaction timeout, to keep it alive. */
 const RENEWAL_TIMEOUTS = 100;
-/** The longest time between renewals of a transactional id, well below the default `transactional.id.expiration.ms`. */
+/** An idle transactional id is re-initialised at least daily, so that the coordinator does not expire it. */
 const RENEWAL_MS_MAX = 86_400_000;
 
 export class TransactionSession {
@@ -58,7 +59,7 @@ export class TransactionSession {
     this.#deps = deps;
   }
 
-  /** Undefined while no transaction can be open. */
+  /** Returns the producer id and epoch, or undefined while an init, commit or abort has yet to succeed. */
   get(): ProducerIdentity | undefined {
     return this.#due === undefined ? this.#identity : undefined;
   }
@@ -73,7 +74,7 @@ export class TransactionSession {
     return this.#due === 'commit' || this.#due === 'abort';
   }
 
-  /** Settles the last transaction if necessary, and returns the id and epoch for the next one. Concurrent calls share the work. */
+  /** Returns the producer id and epoch for a new transaction, after completing any outstanding commit or abort. */
   begin(): Promise<ProducerIdentity> {
     this.#beginning ??= this.#makeDueCalls().finally(() => {
       this.#beginning = undefined;
@@ -123,7 +124,7 @@ export class TransactionSession {
     throw this.#fenced ?? abortedTransaction(cause);
   }
 
-  /** Aborts the transaction, and never rejects. Without an answer, the next transaction or the timeout aborts it. */
+  /** Aborts the transaction, and never rejects. A failed abort is completed before the next transaction begins. */
   async abort(): Promise<void> {
     const error = await this.#make('abort', this.#settings.producer.requestTimeoutMs);
     if (error !== undefined) this.#deps.ports.logger.debug('abort failed', { why: error.message });

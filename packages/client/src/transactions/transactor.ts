@@ -20,9 +20,9 @@ import type { TransactionSettings } from './transaction-session.ts';
 
 export interface TransactionRequest<Result> {
   readonly work: (open: OpenTransaction) => Result | PromiseLike<Result>;
-  /** The consumer offsets to commit. Their `committed` or `failed` is called when the transaction ends. */
+  /** The consumer offsets to commit. `offsets.committed()` or `offsets.failed()` is called with the outcome. */
   readonly offsets?: TransactionOffsets | undefined;
-  /** Default: 1. */
+  /** How many times `work` may run if the transaction keeps failing with TRANSACTION_ABORTED. Default: 1. */
   readonly attempts?: number | undefined;
   /** Called before each retry, which is skipped if it returns false. */
   readonly mayRepeat?: () => boolean;
@@ -47,8 +47,7 @@ const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
 
 /**
  * Whether a write that failed with this error can succeed in a new transaction. That includes a
- * rejected batch with an unknown outcome: it could not be split, so it may only have been too
- * large.
+ * batch that was refused on a retry: it may just be too large, and a retried batch cannot be split.
  */
 export const isTransient = ({ code, outcomeUnknown }: RelevoError): boolean =>
   TRANSIENT.has(code) || (isRecordRefused(code) && outcomeUnknown);
@@ -87,7 +86,7 @@ export class Transactor {
     return this.#accumulator.bufferedBytes;
   }
 
-  /** Whether the next transaction must first settle the last one. */
+  /** Whether the coordinator has yet to confirm the last transaction's commit or abort. */
   get isUnsettled(): boolean {
     return this.#session.isUnsettled;
   }
@@ -102,8 +101,9 @@ export class Transactor {
   }
 
   /**
-   * Takes over the transactional id, and renews it until `close`. The coordinator forgets an unused
-   * id and whom it has fenced, so an earlier producer could otherwise take it back.
+   * Fences earlier producers with this transactional id, and keeps the id alive until `close`. If
+   * the id expired, the coordinator would forget its epoch, and a fenced producer could use it
+   * again.
    */
   holdId(onReleased: () => void): void {
     if (this.#isClosed || this.#session.fenced !== undefined) return onReleased();
@@ -201,7 +201,7 @@ export class Transactor {
     offsets?.check?.();
   }
 
-  /** Resolves when the transaction can be committed. */
+  /** Runs the transaction's callback, and waits until all its records and offsets are written. */
   async #write<Result>(
     open: OpenTransaction,
     identity: ProducerIdentity,
@@ -249,7 +249,7 @@ export class Transactor {
     );
   }
 
-  /** Builds the error of an aborted transaction. Its outcome is known, even if that of a write is not. */
+  /** Builds the error for an aborted transaction. It never has `outcomeUnknown`, because nothing was committed. */
   #errorAfterAbort(cause: RelevoError): RelevoError {
     if (isTransient(cause)) return this.#session.fenced ?? abortedTransaction(cause);
     return new RelevoError(cause.code, `${cause.message}; nothing was committed`, { cause });
