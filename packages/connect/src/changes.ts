@@ -57,7 +57,7 @@ export function changeOf(
     throw new TruncationRefusedError(
       'the source table was truncated. To empty the target at the same point, set "onTruncate: apply" in the sink',
     );
-  // `deleted`: MongoDB no longer had the document of an update.
+  // `source.deleted` marks a MongoDB update whose document was deleted before it could be fetched.
   if (op === 'd' || op === 't' || source['deleted'] === true)
     return { record, row: null, op, before, lsn: source['lsn'] };
   // In a MongoDB change event, `after` is a string that holds JSON.
@@ -82,7 +82,7 @@ function keyNames({ key }: SinkRecord): string[] {
 const exceeds = (some: readonly string[], others: readonly string[]): boolean =>
   some.some((name) => !others.includes(name));
 
-/** Whether the record's key and the target's each have a column that the other lacks, such as `id` and `email`. */
+/** Whether the record's key (say `id`) and the target's key `columns` (say `email`) each have a column of their own. */
 export function hasOtherKey(record: SinkRecord, columns: readonly string[]): boolean {
   const names = keyNames(record);
   return exceeds(columns, names) && exceeds(names, columns);
@@ -93,7 +93,10 @@ export const STAND_IN =
 /** Matches the zero values, as JSON, that Debezium sends for a NOT NULL column that PostgreSQL did not log. */
 const ZERO = /^(0|false|""|"(0\.?0*|AA==|1970-01-01T00:00:00[.0]*Z)")$/;
 
-/** Whether this is a Debezium deletion in which one of `columns` is 0 or empty, perhaps only as a placeholder. */
+/**
+ * Whether this is a delete event in which one of `columns` may hold a made-up value. Debezium sends
+ * 0 or "" for a NOT NULL column whose old value PostgreSQL did not write to the WAL.
+ */
 export function mayHaveStandIn(
   { record, op, before }: Change,
   columns: readonly string[],
@@ -138,7 +141,8 @@ export class EarlierKeys {
         "made of other columns than the records'",
         "add those of the records' key to it",
       );
-    // Only warn: the 0 may be real, or Debezium's placeholder for a column that was not logged.
+    // Debezium sends 0 for a key column whose old value is not in the WAL. The key could really be
+    // 0, so warn instead of refusing the record.
     if (!isOther && !this.#hasSeenStandIn && mayHaveStandIn(change, columns)) {
       this.#hasSeenStandIn = true;
       this.#logger.warn(`${STAND_IN}, or deleted rows stay`, { key: columns.join(', ') });
@@ -170,7 +174,10 @@ export const changesKey = (row: Fields, earlier: Fields): boolean =>
     (name) => Object.hasOwn(row, name) && jsonOf(row[name]) !== jsonOf(earlier[name]),
   );
 
-/** The values of the key's columns: from the row, else from the record's key. A key that is no object fills a single column. */
+/**
+ * Returns the value of each key column, taken from `row` if present, or else from the record's key.
+ * If there is just one key column, the record's key may be a bare value, such as `42`.
+ */
 export function keyOf(
   record: SinkRecord,
   row: Record<string, unknown> | null,

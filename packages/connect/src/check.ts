@@ -145,7 +145,7 @@ class Check {
     }
   }
 
-  /** Finds the rights that the user lacks. If a source chooses its topics, only the sampled ones are checked. */
+  /** Finds the permissions that the pipeline needs in Relevo, but that its user does not have. */
   async rights(): Promise<Checked['missingRights']> {
     const pipeline = this.#pipeline;
     const { id, deadLetterTopic } = pipeline;

@@ -47,7 +47,7 @@ export interface Source<Position = unknown> extends Connector {
     signal: AbortSignal,
     topics?: SourceTopics,
   ): AsyncIterable<SourceBatch<Position>>;
-  /** A source's check also gets the committed positions, if it may read them. */
+  /** Like `Connector.check`. It also gets the source's committed positions, if the user is allowed to read them. */
   check?(
     signal: AbortSignal,
     positions?: ReadonlyMap<string, Position>,
@@ -63,7 +63,7 @@ export interface Source<Position = unknown> extends Connector {
 export interface SourceTopics {
   /** Returns the topic's number of partitions, or 0 if it does not exist. */
   partitionCount(topic: string): Promise<number>;
-  /** Whether the source wrote to the topic, even before a reset. `isOwn` recognizes its records in a shared topic. */
+  /** Whether this source has ever written to the topic. `isOwn` must tell its records from other producers'. */
   hasWritten(topic: string, isOwn: (record: SinkRecord) => boolean): Promise<boolean>;
 }
 
@@ -89,7 +89,7 @@ export interface SourceBatch<Position = unknown> {
   readonly records: readonly SourceRecord[];
   /** The positions that have changed, under names that the source chooses. `null` deletes a position. */
   readonly positions?: Readonly<Record<string, Position | null>>;
-  /** Called after the commit. It must not throw. */
+  /** Called once this batch's records and positions are committed. It must not throw. */
   readonly committed?: () => void;
   /** A readable position for the status, such as "orders.log, byte 1200". */
   readonly position?: string;
@@ -100,11 +100,14 @@ export interface SourceBatch<Position = unknown> {
 
 // ----------------------------------------------------------------------------------------- sinks
 
-/** Writes to another system. Workers share partitions, and a frozen one may continue a call after a takeover. */
+/**
+ * A connector that writes records to another system. Beware that a stalled worker may still finish
+ * a write after its partition has been reassigned to another worker.
+ */
 export interface Sink<Row = unknown> extends Connector {
   /** The maximum number of records in one `write`. A batch also ends after about 1 MiB. Default: 2,000. */
   readonly batchRecords?: number;
-  /** The record as the target needs it. If this throws, the record follows `onError`. */
+  /** Converts a record to the target's format. If this throws, the pipeline's `onError` setting applies. */
   convert(record: SinkRecord): Row;
   /** For `check`: rejects if the target would refuse the row, as far as it can tell without writing. */
   checkRow?(row: Row, signal: AbortSignal): Promise<void>;
@@ -133,14 +136,14 @@ export interface SinkPartition {
    * worker then opens a writer for each earlier id, only to learn its `offset`.
    */
   readonly topicId: string;
-  /** Returns the id of the timeline on which the record at `offset` was written. It is the same in every cluster. */
+  /** Returns the `topicId` that the topic had when this offset was written. It is the same in every cluster. */
   readonly timelineAt?: (offset: number) => string;
   readonly partition: number;
   /** The committed offset. All earlier records are committed. */
   readonly offset: number;
   /** The result of `SinkWriter.checkpoint` that was committed with `offset`, or an empty string. */
   readonly checkpoint: string;
-  /** Aborted when the writer must give up its calls. */
+  /** Aborted when the sink must cancel its running calls for this partition. */
   readonly signal: AbortSignal;
 }
 
@@ -163,8 +166,8 @@ export interface SinkWriter<Row = unknown> {
   /** Returns the offset after the target's last record. Called after a failover or restore if `offset` is not set. */
   recover?(): Promise<number>;
   /**
-   * After a failover or restore, blocks all writes under this old `topicId`. A writer that is
-   * opened for it later must report the number `mark` as its `offset`.
+   * Called after a failover or restore, on the writer for the topic's previous `topicId`. It must
+   * block further writes under that id, and store `mark`, which later writers report as `offset`.
    */
   seal?(mark: number): Promise<void>;
   close?(): Promise<void>;
@@ -174,14 +177,14 @@ export interface SinkWriter<Row = unknown> {
 
 export interface Verification {
   readonly signal: AbortSignal;
-  /** Counts records or rows that are the same on both sides. */
+  /** Reports that `count` more records or rows are identical in the topic and in the other system. */
   equal(count: number): void;
   /** Reports a difference in the record or row `what`. `missing` means that the pipeline should have written it. */
   differs(kind: 'missing' | 'extra' | 'different' | 'duplicate', what: string): void;
 }
 
 export interface SourceVerification extends Verification {
-  /** Reads the whole topic that the source's records for `topic` go to, each partition in order. */
+  /** Reads a whole output topic, each partition in order. `topic` is the name given in `SourceRecord.topic`. */
   read(topic: string): AsyncIterable<readonly SinkRecord[]>;
 }
 
@@ -190,7 +193,7 @@ export interface DeliveredRange extends Pick<SinkPartition, 'topic' | 'topicId' 
   readonly from: number;
   /** The committed offset. */
   readonly until: number;
-  /** Maps each `topicId` that the topic has had to the offset at which a failover or restore cut its records off. */
+  /** For each earlier `topicId`, the offset at which the partition was cut off by a failover or restore. */
   readonly timelineEnds?: ReadonlyMap<string, number>;
 }
 

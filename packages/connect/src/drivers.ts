@@ -33,7 +33,8 @@ export function driver<Name extends keyof Drivers>(
   name: Name,
   { directory }: ConnectorContext,
 ): Drivers[Name] {
-  // In a checkout, the command's bundle is outside this package, which can have its own node_modules.
+  // Also search this package's own node_modules. In a git checkout, this code runs from the CLI's
+  // bundle, which is in another folder.
   const own = located('@relevo/connect', import.meta.url) ?? import.meta.url;
   const places = [resolve(directory, '_'), resolve('_'), import.meta.url, own];
   const from = places.find((each) => located(name, each) !== undefined);

@@ -5,12 +5,12 @@ export class FatalError extends Error {
   override readonly name = 'FatalError';
 }
 
-/** The target refuses a record because of its content. The record follows `onError`. */
+/** Thrown if the target rejects a record because of its content. The pipeline's `onError` setting then applies. */
 export class RefusedError extends Error {
   override readonly name = 'RefusedError';
 }
 
-// Errors are matched by name, because a user's connector may import another copy of this package.
+// `instanceof FatalError` would fail if a user's connector imports its own copy of this package.
 export const isFatal = (error: unknown): boolean =>
   error instanceof Error && error.name === 'FatalError';
 

@@ -1,11 +1,14 @@
-/** Deletes the positions of a pipeline, so that it begins anew. What it has copied stays. */
+/** Deletes a pipeline's stored progress, so that it starts over. The data that it has already written is kept. */
 import type { Relevo } from '@relevo/client';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { FatalError } from './errors.ts';
 import type { Pipeline } from './pipeline/pipeline.ts';
 import { unlessMissing } from './status.ts';
 
-/** Names what it deletes, or would delete without `execute`. Rejects with a FatalError, also while workers run. Closes the connector. */
+/**
+ * Deletes a pipeline's stored progress, closes its connector, and lists what was deleted. Without
+ * `execute`, it is a dry run. Rejects with a FatalError, for example if workers are still running.
+ */
 export async function resetPipeline(
   { admin }: Relevo,
   { id, kind, direction, connector, logger }: Pipeline,

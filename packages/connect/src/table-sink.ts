@@ -1,6 +1,7 @@
 /**
- * What the worker needs from a sink that keeps the rows of a table. Partitions keep the order of each key, but a truncation,
- * a unique index and a foreign key concern several keys. The worker restores that order with the calls below.
+ * The extra methods of a sink that writes to a database table. Partitions only keep the records of
+ * one key in order, but a TRUNCATE, a unique index or a foreign key depends on the order across
+ * keys. The worker uses these methods to coordinate the partitions in those cases.
  */
 import type { Buffer } from 'node:buffer';
 import { z } from 'zod';
@@ -35,12 +36,12 @@ export type PartitionOffsets = ReadonlyMap<number, number>;
 
 export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row> {
   readonly offset: number;
-  /** The store for records that wait for other rows. Only a target with constraints between rows has one. */
+  /** Holds records that violate a unique index or foreign key, for a later retry. Only some targets need it. */
   readonly deferred?: DeferredStore<Row> | undefined;
   storedOffsets(): Promise<PartitionOffsets>;
   /**
-   * Empties the target, drops the deferred records, and stores `offsets`, which fences writers that
-   * are at other offsets. Returns false if it cannot finish yet, and must be called again.
+   * Empties the target, drops the records that await a retry, and stores `offsets`. A writer whose
+   * stored offset changes can no longer write. Returns false if it must be called again to finish.
    */
   truncate(offsets: PartitionOffsets): Promise<boolean>;
 }
@@ -60,11 +61,11 @@ export interface DeferredGroup<Row = Change> {
 export interface ApplyOptions {
   /** Whether to clear the rows' old unique values first, so that two rows can swap their values. */
   readonly vacate: boolean;
-  /** The `performance.now()` time at which to stop searching for the group at fault, and report all as refused. */
+  /** The deadline, by `performance.now()`, for finding out which rows fail. After it, all are reported as failed. */
   readonly endMs?: number;
 }
 
-/** The target keeps the deferred records of all partitions of the topic. Each write is one transaction. */
+/** Stores, in the target database, a topic's records that violate a constraint for now. Each write is atomic. */
 export interface DeferredStore<Row = Change> {
   /** How many keys' records to pass to one `apply` call when some are likely to be refused. */
   readonly chunkKeys: number;

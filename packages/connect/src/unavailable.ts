@@ -9,7 +9,7 @@ const FOR_BYTEA = BYTES.toString('base64');
 const FOR_HSTORE = JSON.stringify({ [UNAVAILABLE]: UNAVAILABLE });
 const FOR_UUID_ARRAY = 'b68a35a7-17ad-35b3-af2a-ae46edb4545a';
 
-/** Whether a field is the placeholder: as text from Relevo's source, or in the column's type from Debezium. */
+/** Whether a field holds the placeholder for an omitted TOAST value. Its form depends on the column's type. */
 export function isUnavailable(field: unknown): boolean {
   if (typeof field === 'string')
     return field === UNAVAILABLE || field === FOR_BYTEA || field === FOR_HSTORE;

@@ -29,7 +29,8 @@ function parseNumber(digits: string): number | bigint | LosslessNumber {
 
 /** The reverse of `parseJson`. Bytes become base64. */
 export function jsonOf(value: unknown): string {
-  // The library's own `stringify` takes any object with a field `isLosslessNumber` for a number.
+  // We avoid `stringify` of lossless-json, which would mistake any object that has a field named
+  // `isLosslessNumber` for a number.
   if (typeof value === 'bigint' || value instanceof LosslessNumber) return value.toString();
   if (value instanceof Uint8Array) return `"${bufferOf(value).toString('base64')}"`;
   if (Array.isArray(value)) return `[${Array.from(value, jsonOf).join()}]`;
@@ -43,7 +44,7 @@ export const isObject = (value: unknown): value is Record<string, unknown> =>
   value !== null &&
   [Object.prototype, null].includes(Object.getPrototypeOf(value) as object | null);
 
-/** A JSON object or array is parsed, other text stays a string, and the rest stays bytes. */
+/** Decodes a key or value: a JSON object or array is parsed, other UTF-8 becomes a string, and binary stays bytes. */
 export function decode(data: Uint8Array | string | null): unknown {
   const text = data instanceof Uint8Array ? textOf(data) : data;
   if (typeof text !== 'string') return data;
@@ -54,7 +55,7 @@ export function decode(data: Uint8Array | string | null): unknown {
   }
 }
 
-/** The reverse of `decode`. */
+/** Serializes a key or value: bytes as they are, strings as UTF-8, and other values as JSON. Null stays null. */
 export function encode(value: unknown): Buffer | null {
   if (value === null || value === undefined) return null;
   return bufferOf(typeof value === 'string' || value instanceof Uint8Array ? value : jsonOf(value));

@@ -1,4 +1,4 @@
-/** Compares the other system with the topics. The connector compares; this reads the topics and counts. */
+/** Implements `relevo connect verify`: gives the connector the topics' records, and counts the differences found. */
 import { stringHeaders } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';

@@ -28,7 +28,8 @@ const INDEX_MAX = 2 ** 30 - 1;
 export function setOwn<T>(object: Record<string, T>, name: string, value: T): void {
   const first = name.charCodeAt(0);
   if (first >= 0x30 && first <= 0x39 && !(INDEX_MAX in object)) {
-    // A huge index makes V8 use a hash table for good. Else {"1000":1} takes a 12 KiB array.
+    // Setting and deleting a huge index makes V8 store this object's numeric keys in a hash table.
+    // Otherwise {"1000":1} would allocate a 12 KiB array.
     object[INDEX_MAX] = value;
     delete object[INDEX_MAX];
   }
@@ -54,7 +55,7 @@ export function parseExactJson(
   return new Parser(text, depthMax, valuesMax).document();
 }
 
-/** Finds the value at `path` in valid JSON, or else its nearest parent: `line 1, column 2`. */
+/** Returns where the value at `path` is in the text, as `line 1, column 2`. If it is missing, locates its parent. */
 export function positionInJson(text: string, path: readonly (string | number)[]): string {
   const parser = new Parser(text, Infinity, Infinity, path.map(String));
   parser.document();

@@ -23,7 +23,7 @@ export function parseSchema(
   return source.unchecked ? uncheckedSchema(type, source) : PARSERS[type](source, options);
 }
 
-/** Like `parseSchema`, but a schema that is refused becomes an unchecked one. */
+/** Like `parseSchema`, but does not throw for an invalid schema. It returns one that is marked `unchecked`. */
 export function parseImported(type: SchemaType, source: SchemaSource): Schema {
   try {
     return parseSchema(type, source);

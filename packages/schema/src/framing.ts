@@ -26,7 +26,7 @@ const FIRST_MESSAGE: readonly number[] = [0];
 const NO_MESSAGE: readonly number[] = [-1];
 const TAG_MIN = 8;
 
-/** Reads the schema id, if any, from the data or from `header`, the last one named as in `SCHEMA_ID_HEADERS`. */
+/** Reads the schema id from the record's schema id header if it has one, or else from the first bytes of `data`. */
 export function schemaIdOf(data: Uint8Array, header?: Uint8Array): SchemaId | undefined {
   const from = header ?? data;
   if (from[0] === 1 && from.length >= GUID_BYTES) return guidOf(from.subarray(1, GUID_BYTES));
@@ -56,7 +56,10 @@ export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Arra
   });
 }
 
-/** If the message indexes name nothing in the writer's schema, rereads the payload as having none (KafkaJS). */
+/**
+ * Handles Protobuf payloads from KafkaJS, which writes no message indexes after the schema id. If
+ * the bytes that were read as indexes match no message of the schema, they are part of the data.
+ */
 export const located = (payload: Payload, writer: Pick<Schema, 'recordName'>): Payload =>
   payload.unindexed === undefined || writer.recordName(payload.message) !== undefined
     ? payload

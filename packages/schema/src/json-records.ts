@@ -42,7 +42,7 @@ export type Unframe = (
   part: RecordPart,
 ) => (Writer & { readonly payload: Payload }) | undefined;
 
-/** For `catch`: only a schema that certainly does not exist becomes undefined. */
+/** A `catch` handler that turns RESOURCE_NOT_FOUND into undefined, and rethrows every other error. */
 export function unlessNotFound(error: unknown): undefined {
   if (!(error instanceof Error && 'code' in error && error.code === 'RESOURCE_NOT_FOUND'))
     throw error;

@@ -49,7 +49,7 @@ export function withSortedMaps<Value>(value: Value): Value {
 
 /** Returns a function that makes the keys of a registered JSON Schema canonical. */
 export function jsonKeyWriter(source: SchemaSource): (payload: Payload) => Payload {
-  // Nothing is validated here, so the patterns are not needed.
+  // Skip compiling regexes: we only need the schema for the order of its properties.
   const { root } = compile(source, { compilePattern: () => () => true });
   return (payload) => canonicalJsonKey(root, payload);
 }

@@ -1,4 +1,4 @@
-/** Brokers work with schemas on their event loop, so every input has a limit. */
+/** Size and depth limits for schemas and payloads, so that processing them cannot block a broker's event loop. */
 
 /** The maximum size of one schema's text. */
 export const SCHEMA_BYTES_MAX: number = 1024 * 1024;

@@ -1,4 +1,4 @@
-/** Reads all that another registry has, through Confluent's API. The caller brings the transport. */
+/** Downloads all schemas and settings from a Confluent-compatible registry, using the caller's HTTP function. */
 import {
   CONTEXT_SETTING,
   contextName,
@@ -82,14 +82,14 @@ export async function readRegistry(
   return { defaults, subjects, versions: ordered(histories), unsupported: unsupported.sort() };
 }
 
-/** Maps each subject to the ids of its versions, with few requests. It is undefined if the registry lacks the route. */
+/** Fetches the schema ids of all subjects in bulk. Returns undefined if the registry has no endpoint for that. */
 export async function readIndex(get: Get): Promise<Index | undefined> {
   const index = await indexOf(get, `&subjectPrefix=${encodeURIComponent(':*:')}`);
   // Retry without the wildcard, which a registry without contexts takes for a literal prefix.
   return index?.size === 0 ? indexOf(get, '') : index;
 }
 
-/** Returns a warning for each subject whose records would be read with another context's schema. */
+/** Warns of subjects in a named registry context that share a name and schema id with one in the default context. */
 export function shadowedSubjects(
   versions: readonly Pick<RemoteVersion, 'subject' | 'id'>[],
 ): string[] {
@@ -163,7 +163,8 @@ async function settingsOf(
 
 async function versionsOf(get: Get, subject: string): Promise<RemoteVersion[]> {
   const list = `/subjects/${encodeURIComponent(subject)}/versions`;
-  // List the live versions last, so that one registered in between does not look deleted.
+  // A version counts as deleted if it is in `all` but not in `live`. Fetch `live` second, so that a
+  // version registered between the two requests does not look deleted.
   const all = listOf(list, await get(`${list}?deleted=true`), isInteger);
   const live = new Set(listOf(list, (await get(list)) ?? [], isInteger));
   const versions: RemoteVersion[] = [];

@@ -1,4 +1,4 @@
-/** What Avro, Protobuf and JSON Schema have in common. Each has a folder that implements it. */
+/** The `Schema` interface and its related types, which Avro, Protobuf and JSON Schema each implement. */
 
 /** The schema formats, named as in Confluent's API. */
 export const SCHEMA_TYPES = ['AVRO', 'PROTOBUF', 'JSON'] as const;
@@ -14,7 +14,7 @@ export interface SchemaSource {
 }
 
 export interface ParseOptions {
-  /** Also check what other registries have let pass, such as Avro's names and defaults. Stored and imported schemas skip that. */
+  /** Whether to also reject mistakes that other registries tolerate, such as invalid Avro names and defaults. */
   readonly strict?: boolean;
 }
 
@@ -62,8 +62,9 @@ export interface Schema {
   /** The first reason why this schema cannot read one payload of `writer`. Never throws. */
   checkRead(payload: Payload, writer: Schema): Finding | undefined;
   /**
-   * The value as JSON text, with all digits. Throws a `PayloadError`. With `asRow`, Protobuf's fields have their declared
-   * names, and one that is not set is its declared default, or null.
+   * Decodes a payload to JSON text without rounding numbers, or throws a `PayloadError`. With
+   * `asRow`, Protobuf fields keep their .proto names, and unset ones appear as their default or
+   * null.
    */
   toJson(payload: Payload, options?: { readonly asRow?: boolean }): string;
   /** The reverse of `toJson`. `message` names a Protobuf message; default: the first. Throws a `PayloadError`. */
@@ -72,7 +73,7 @@ export interface Schema {
   canonicalKey?(payload: Payload): Payload;
 }
 
-/** Returns the schema in a form that others can be compared with, or else the reason why it has none. */
+/** Returns the schema to use in compatibility checks, or a message if it was imported and cannot be parsed. */
 export function comparable(schema: Schema): Schema | string {
   const { unchecked } = schema;
   if (unchecked === undefined) return schema;

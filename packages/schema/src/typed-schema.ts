@@ -1,4 +1,4 @@
-/** A schema in a user's program. It gives the static types, what is registered, and the bytes. */
+/** The client's interface to a schema: its TypeScript types, the text to register, and how to encode and decode. */
 import type { Finding, Payload, SchemaSource, SchemaType } from './schema.ts';
 
 /** A schema with all that must be registered before it. */
@@ -12,7 +12,7 @@ export interface SchemaDefinition {
   }[];
 }
 
-/** What is known about a value that is to be written. */
+/** Says where a value to be produced comes from, so that schema transforms are not applied to it twice. */
 export interface Forwarding {
   /**
    * Where the value comes from. `read`: it was parsed from `source`. `derived`: a handler made it
@@ -39,11 +39,11 @@ export interface TypedSchema<In, Out = In> {
   readonly recordName: string | undefined;
   /** Throws a `PayloadError` if the value does not fit. */
   readonly encode: (value: In) => Payload;
-  /** Replaces `encode` for keys in topics that do not use the canonical key form of `key-form.ts`. */
+  /** Encodes a key without normalizing its property order, for topics whose keys are not in canonical form. */
   readonly encodeAsSent?: (key: In) => Payload;
   /** Undoes the schema's transforms on data from a consumed record, so that producing it does not repeat them. */
   readonly inputOf?: (value: unknown, from: Forwarding) => unknown;
-  /** Finds a field that a transform changes within its type. `payload` is the encoded value, if there is one yet. */
+  /** Finds a field whose value the schema transforms without changing its type, as from cents to euros. */
   readonly conversionOf?: (value: unknown, payload?: Payload) => Conversion | undefined;
   /** Whether values of Avro or Protobuf can contain a map, whose order changes the bytes. */
   readonly hasMaps?: boolean;
@@ -60,7 +60,7 @@ export interface TypedSchema<In, Out = In> {
 
 /** Source code that makes a `TypedSchema`, for `relevo schema types`. */
 export interface GeneratedCode {
-  /** Whole import statements. Equal ones are written once. */
+  /** The import statements that `code` needs. Duplicates among several schemas are removed. */
   readonly imports: readonly string[];
   /** Exports the type NAME and the constant NAMESchema. All other names that it declares begin with `NAME_`. */
   readonly code: string;

@@ -12,7 +12,7 @@ export type KeyOf<Input extends KeyInput> = Input extends string
     ? null
     : `${Input}`;
 
-/** The text for a defined topic's key. An object becomes JSON. */
+/** The string type that the keys of a `defineTopic` topic have in a topology. Object keys become JSON text. */
 export type KeyText<Key> = Key extends KeyInput ? NonNullable<KeyOf<Key>> : string;
 
 export interface RecordInfo<Key = string | null> {
@@ -29,7 +29,7 @@ type Awaitable<Result> = Result | PromiseLike<Result>;
 /** Turns the bytes of a key or value into data. It is not called for a missing key or value. */
 interface Deserializer<Data> {
   deserialize(bytes: Buffer | null): Awaitable<Data>;
-  /** The test driver writes its records with this. */
+  /** The reverse of `deserialize`. Only the test driver needs it, to encode a test's input records. */
   serialize?(data: never): Awaitable<Uint8Array | string | null>;
 }
 
@@ -52,14 +52,14 @@ export interface SourceOptions<Value> {
   readonly storedAs?: StateSerializer<Value>;
   /** When the event happened, in ms since 1970 UTC. Default: the record's timestamp. */
   readonly timestamp?: (value: Value) => number | Date;
-  /** Passes the records through a repartition topic: for another partition count or key hash. Default: false. */
+  /** Repartitions the input. Use it to join topics whose partition counts or partitioners differ. Default: false. */
   readonly repartition?: boolean;
 }
 
 export interface StreamOptions<Value> extends SourceOptions<Value> {
   /** Where the application starts when it first reads the topic. Default: earliest. */
   readonly from?: 'earliest' | 'latest';
-  /** Whether records without a value are passed on, as null. Default: false. */
+  /** Whether the stream includes tombstones, with null as their value, instead of skipping them. Default: false. */
   readonly tombstones?: boolean;
 }
 
@@ -105,7 +105,7 @@ export interface AsyncOptions {
 }
 
 export interface AsyncCall {
-  /** Aborted when the result is no longer needed: at the timeout, or when the instance gives the record up. */
+  /** Aborted when the call times out, or when this instance stops processing the record's partition. */
   readonly signal: AbortSignal;
   /** The number of this attempt, starting at 1. */
   readonly attempt: number;
@@ -120,7 +120,7 @@ type SameKeys<Left, Right> = [NonNullable<Left>] extends [Right]
 
 /** The forms of a stream's `join` and `leftJoin`. */
 interface Join<Value, Key extends string | null, Missing, ResultKey extends string | null> {
-  /** Joins with the table's row for the key. `name` names the repartition topic, if several such joins need one. */
+  /** Joins each record with the table's row for its key. `name` names the repartition topic, if one is needed. */
   <Row, RowKey extends string, Result>(
     table: Table<Row, RowKey> & SameKeys<Key, RowKey>,
     join: (value: Value, row: Row | Missing) => Result,
@@ -201,7 +201,7 @@ export interface Stream<out Value, out Key extends string | null = string | null
     topic: Accepting<NonNullable<Key>, Value>,
     options?: WithoutSerializers<SinkOptions<Value, Key, never>>,
   ): void;
-  /** `key` makes the key for a defined topic whose keys are not text. */
+  /** Writes to a `defineTopic` topic whose keys are not strings. `options.key` builds each record's key. */
   to<Written>(
     topic: Accepting<Written, Value>,
     options: WithoutSerializers<SinkOptions<Value, Key, never>> & {
@@ -227,7 +227,7 @@ export interface Table<out Value, out Key extends string = string> {
     topic: Accepting<Key, Value | null>,
     options?: WithoutSerializers<SinkOptions<Value, Key>>,
   ): void;
-  /** `key` makes the key for a defined topic whose keys are not text. */
+  /** Writes to a `defineTopic` topic whose keys are not strings. `options.key` builds each record's key. */
   to<Written>(
     topic: Accepting<Written, Value | null>,
     options: WithoutSerializers<SinkOptions<Value, Key>> & {
@@ -303,7 +303,7 @@ export type WindowedStream<Value, Key extends string = string> = Stream<Windowed
 
 export interface KeyedProcessor<Value, Key, State, Result> {
   readonly onRecord: (value: Value, step: KeyedStep<Key, State, Result>) => void;
-  /** How the state is kept. */
+  /** The serializer with which each key's state is written to the state store. */
   readonly storedAs?: StateSerializer<State>;
   readonly onTimer?: (step: KeyedStep<Key, State, Result>) => void;
 }

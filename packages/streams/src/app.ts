@@ -67,7 +67,7 @@ export class StreamsApp {
     return app.#graph;
   }
 
-  /** Reads each record of a defined topic as an event. */
+  /** Reads a topic from `defineTopic` as a stream, with one event for each record. */
   stream<Value, Key>(
     topic: Topic<Key, Value>,
     options?: WithoutSerializers<StreamOptions<NonNullable<Value>>> & {
@@ -91,7 +91,7 @@ export class StreamsApp {
     return streamOf(this.#graph, topic, options);
   }
 
-  /** Reads a defined topic as the last value of each key. */
+  /** Reads a topic from `defineTopic` as a table that holds the last value of each key. */
   table<Value, Key>(
     topic: Topic<Key, Value>,
     options?: WithoutSerializers<TableOptions<NonNullable<Value>>>,
@@ -105,7 +105,7 @@ export class StreamsApp {
     return tableOf(this.#graph, topic, options);
   }
 
-  /** Reads a whole defined topic into the memory of each instance. */
+  /** Reads all partitions of a topic from `defineTopic` into the memory of each instance. */
   globalTable<Value, Key>(
     topic: Topic<Key, Value>,
     options?: WithoutSerializers<GlobalTableOptions<NonNullable<Value>>>,
@@ -132,7 +132,7 @@ export class StreamsApp {
   async run(relevo: Relevo): Promise<void> {
     if (this.#running !== undefined)
       throw mistake('run was already called; build the application again for another run');
-    // Refuses a wrong argument before any topic is created.
+    // Called only to throw if `relevo` is not a Relevo client, before any topic is created.
     memberFactoryOf(relevo);
     this.#running = this.#run(relevo).finally(() => {
       this.#isClosed = true;

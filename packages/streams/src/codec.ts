@@ -1,6 +1,7 @@
 /**
- * The user's serializers in stores and repartition topics. A step packs a value before it keeps it, and unpacks what it reads.
- * Packed values are marked, so those that were kept before a step had a serializer stay readable.
+ * Applies the user's serializers to values in state stores and repartition topics (`pack` and
+ * `unpack`). Their output is tagged, so that values stored before a serializer was set stay
+ * readable.
  */
 import { Buffer } from 'node:buffer';
 import type { Topic } from '@relevo/client';
@@ -13,7 +14,7 @@ import { Serialized, hasInstances, isThenable } from './values.ts';
 export type Codec =
   /** A serializer from `storedAs`, which is used for every value. */
   | { readonly kind: 'storedAs'; readonly serializer: StateSerializer<unknown> }
-  /** The source's own serializer. Values that contain class instances are stored as the bytes of their records. */
+  /** The input topic's deserializer. A value with class instances is stored as its original bytes, and reparsed. */
   | {
       readonly kind: 'source';
       readonly serializer: NonNullable<SourceOptions<unknown>['value']>;
@@ -26,7 +27,7 @@ export class CodecError extends TypeError {}
 
 const sourceBytes = new WeakMap<object, Buffer>();
 
-/** Notes that the source's serializer turns these bytes into this value, synchronously. */
+/** Remembers the record bytes of a value that contains class instances, so that stores can save those bytes. */
 export function rememberBytes(value: unknown, bytes: Buffer): void {
   if (hasInstances(value)) sourceBytes.set(value, bytes);
 }
@@ -65,7 +66,7 @@ export function unconverted({ value, read }: Carried): unknown {
   return reading?.isConverted && Object.is(reading.output, value) ? reading.input : (value ?? null);
 }
 
-/** Like `pack`, but also stores a number or string as it was before the topic's schema transformed it. */
+/** Prepares an event's value for storing. A primitive that the topic's schema transformed is stored untransformed. */
 export function packEvent(codec: Codec, event: Carried): unknown {
   const { value } = event;
   const isScalar = codec?.kind === 'source' && typeof value !== 'object' && event.read?.value;

@@ -1,9 +1,8 @@
 /**
- * Decides whether an output field is a constant, or a copy of a field that the input's schema has
- * transformed. If an order of 500 euros is read and 500 is written, that may be the amount in euros
- * or a fee in cents. Only in such a case, the steps run again on the same record, with its
- * transformed fields wrapped in objects. These compute like the fields, but can be recognized in
- * the result.
+ * Finds out whether the user's code copied an output field from its input, or set it to a constant.
+ * Say the input's schema converts cents to euros, and 500 is both read and written. A copied 500
+ * must be converted back to cents, but a constant fee of 500 must not. To tell which it is, the
+ * user's functions run again with the converted fields boxed, as in `Object(500)`.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { memberOf, readingOf } from '@relevo/client/internal';
@@ -23,7 +22,7 @@ interface Derivation extends Readings {
 /** Applies a synchronous step to the event's value, and returns the new event. */
 export const mapped = (event: Event, step: Step): Event => derived(event, step, step(event.value));
 
-/** Like `mapped`, for a step that has already run and returned `result`. */
+/** Returns the event with the value `result`, and remembers the function `step` that computed it, for a rerun. */
 export function derived(event: Event, step: Step, result: unknown): Event {
   const next = remade(event, result);
   const read: Derivation | undefined = event.read;
@@ -51,8 +50,9 @@ function staysTheSame(
       mayHideCopy = true;
       return field;
     };
-    // Box the field, so that a copy of it can be recognized. An integer n acts as n + 1: most
-    // comparisons give the same answer, but anything calculated from it changes.
+    // Box the field, so that we can recognize it in the output. A boxed integer n evaluates to n +
+    // 1, so that values computed from it change too, while most comparisons still give the same
+    // answer.
     return Object.defineProperties(Object(field), {
       [Symbol.toPrimitive]: {
         value: Number.isSafeInteger(field) ? () => Number(field) + 1 : unwrap,
@@ -63,21 +63,21 @@ function staysTheSame(
   };
   const run = (start: unknown): unknown => steps.reduce((value, step) => step(value), start);
   try {
-    // A constant is the same for n - 1 and n + 1. Try both, as `Math.min(x, n)` changes for only
-    // one.
+    // The result is a constant if changing the input does not change it. Try both directions,
+    // because something like `Math.min(x, 500)` reacts to only one.
     if (typeof output === 'number' && typeof result === 'number')
       return [output - 1, output + 1].every((other) => other !== output && run(other) === result);
     const again = run(wrapped(output, input, wrap));
     const [first, second] = [result, again].map((value) => path.reduce(memberOf, value));
-    // The rerun had boxed fields as input, so a field that was copied differs between the results.
+    // A field copied from the input is now a boxed object, so only constants are still equal.
     return !mayHideCopy && isDeepStrictEqual(first, second);
   } catch {
-    // Boxed fields can make a step throw. We then cannot tell that the field is a constant.
+    // The user's code threw on our modified input, so assume that the field is not a constant.
     return false;
   }
 }
 
-/** Copies a parsed value, and applies `wrap` to each field that differs from `input` but has the same type. */
+/** Copies `output`, and applies `wrap` to each field that the schema changed within its type (cents to euros). */
 function wrapped(output: unknown, input: unknown, wrap: Step): unknown {
   if (typeof output !== typeof input || output === input || output === null) return output;
   if (typeof output !== 'object') return wrap(output);

@@ -1,7 +1,7 @@
 /**
- * Steps compare keys as text, so equal objects differ if their properties are in another order. Sorting them would move the keys
- * of existing stores and repartition topics, so an application is warned when it has the same properties in two orders,
- * or with and without spaces.
+ * Warns if JSON keys use the same properties in different orders or with different spacing. Keys
+ * are compared as text, so `{"a":1,"b":2}` and `{"b":2,"a":1}` do not match. We cannot normalize
+ * them, because they would no longer match the keys in existing stores and repartition topics.
  */
 import { emitWarning } from '@relevo/client/internal';
 import type { Settings } from './options.ts';

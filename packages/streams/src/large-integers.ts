@@ -6,7 +6,7 @@ import { outputOf } from './output-format.ts';
 
 const LARGE_DIGITS_MIN = 16;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** Node 20's JSON functions cannot see a number's text, so a large integer passes as a string with this prefix. */
+/** A prefix that disguises bigints as strings, so that `JSON.parse` and `JSON.stringify` keep all their digits. */
 const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, 'g');
 

@@ -2,7 +2,7 @@ import { metricFamily } from '@relevo/client/internal';
 import type { Register } from '@relevo/client/internal';
 import type { PartitionTime } from '@relevo/domain/stream-times';
 
-/** What this instance has committed since it started. */
+/** Counts of this instance's work since it started. Processed records are counted once they are committed. */
 export class Counters {
   /** The records that were read from input topics. */
   recordsRead = 0;
@@ -23,7 +23,7 @@ export class Counters {
 }
 
 export interface StreamsMetrics extends Readonly<Counters> {
-  /** Offsets of changelogs that are still to be read. */
+  /** About how many changelog records must still be read to restore the state stores. */
   readonly restoreRemaining: number;
   /** For each input and repartition partition, about how many records are not yet processed and committed. */
   readonly lag: readonly {

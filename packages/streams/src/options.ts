@@ -102,7 +102,7 @@ export const isErrorPolicy = (policy: ErrorPolicy): boolean =>
 export function settingsOf(options: StreamsOptions): Settings {
   checkNames('stream application', options, NAMES);
   const { id, onError = 'stop', idle = '10s', address = '' } = options;
-  // Without dots, the internal topics of two applications cannot have the same name.
+  // Dots are forbidden: internal topics are named `ID.NAME`, so the ids `a` and `a.b` could clash.
   if (!/^[\w-]{1,100}$/.test(text('id', id)))
     throw invalid('id', 'up to 100 letters, digits, _ and -', id);
   if (typeof address !== 'string' || !/^[\w.:/[\]%-]{0,100}$/.test(address))

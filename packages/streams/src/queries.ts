@@ -28,7 +28,7 @@ export interface OpenStore {
   <Value = unknown>(name: string): KeyValueStore<Value>;
 }
 
-/** Creates the function behind `app.store`. `host` rejects if the application is not running. */
+/** Creates the `app.store` function, which opens a state store for queries. */
 export const storesOf =
   (graph: Graph, host: () => Promise<StoreHost>): OpenStore =>
   (wanted: Queryable<unknown> | string) => {

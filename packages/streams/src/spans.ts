@@ -23,7 +23,7 @@ export class Spans {
     this.#runIn({ span: this.#tracing.begin(this.#group, record), holders: 1 }, work);
   }
 
-  /** Keeps the current span open until the returned function has run more work in it. */
+  /** Keeps the current span open across an async call. The returned function resumes work in it, and releases it. */
   hold(): ((work: () => void) => void) | undefined {
     const open = this.#current;
     if (open === undefined) return undefined;
@@ -31,7 +31,7 @@ export class Spans {
     return (work) => this.#runIn(open, work);
   }
 
-  /** Adds tracing to an output record. Without a current span, as for a timer's result, it starts a new trace. */
+  /** Adds the current span's trace context to an output record, or starts a new trace if there is no span. */
   traced(record: PreparedRecord): PreparedRecord {
     return this.#current?.span.prepared(record) ?? this.#tracing.preparedAsRoot(record);
   }

@@ -115,7 +115,7 @@ export class WindowQueries extends Queries<WindowLayout> implements WindowStore<
       for await (const window of this.#scan(partitions, partition, period, key))
         if (window.key === key) found.push(window);
     }
-    // Remove duplicates: a window that closes during the scan is found twice.
+    // Remove duplicates: a window that closes during the scan is found both as open and as closed.
     return [...new Map(found.map((window) => [window.start, window])).values()]
       .filter((window) => this.#overlaps(window, period))
       .sort((a, b) => a.start - b.start)
@@ -178,7 +178,7 @@ async function* merged(sources: readonly AsyncGenerator<Entry>[]): AsyncGenerato
   }
 }
 
-/** The first key after all with this prefix, if there is one. */
+/** Returns the exclusive upper bound of all keys that start with `prefix`, such as "ac" for "ab". */
 function afterPrefix(prefix: string): string | undefined {
   let at = prefix.length - 1;
   while (prefix[at] === '\uffff') at--;

@@ -1,4 +1,4 @@
-/** Sources and sinks for the results of `defineTopic`. Between them, keys are text and values are plain data, as always. */
+/** Decodes and encodes the records of topics that were declared with `defineTopic`. */
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
@@ -49,9 +49,9 @@ const textOfKey = (key: unknown): string | null =>
   keyText(typeof key === 'object' && key !== null ? outputOf(key) : key);
 
 /**
- * Keeps the output topic's schema from transforming a key that the input topics' schemas already
- * transformed. Stores and repartition topics lose the original key, so this reverses the transform,
- * or throws if it cannot.
+ * Prevents a key from being transformed twice, by the input topic's schema and again by the output
+ * topic's. After a store or a repartition topic, the original key is no longer known, so this
+ * computes it by reversing the transform. Throws if that is impossible.
  */
 export function withKeyReading(
   event: Fields,
@@ -77,9 +77,9 @@ export function withKeyReading(
 }
 
 /**
- * Returns how a typed topic's values are kept in stores. They must stay readable after a schema
- * change, without the registry. JSON and Protobuf need no writer's schema, so their bytes are
- * stored. Avro values are stored decoded, and converted if the schema has changed.
+ * Returns the serializer for a typed topic's values in state stores. Stored values must stay
+ * readable after a schema change, without the registry. JSON and Protobuf are stored as bytes. Avro
+ * bytes are unreadable without their original schema, so Avro values are stored decoded.
  */
 export function topicCodec({ name, value: { schema, serializer } }: Topic): Codec {
   if (schema === undefined) return serializer && { kind: 'source', serializer };

@@ -1,10 +1,11 @@
 /**
- * Keys and values as text. In stores and repartition topics, a value is JSON if that keeps all of it, and otherwise `!` and
- * the format of the library devalue. Steps always get a decoded copy, so they see the same before and after a restart.
+ * Encodes keys and values as text, for stores and repartition topics. A value is JSON if that is
+ * lossless, and otherwise `!` followed by the output of the library devalue. Operators always get a
+ * decoded copy, so they see the same value before and after a restart.
  *
- * An object that a definition has converted is stored with its input, or the next topic would convert it again. Such a text
- * begins with `! `. Devalue's format is a list whose first entry is the root. Here the last entry is a second root, which holds
- * the value and the inputs. Older instances do not look at it, so they can still read the value.
+ * If a topic's schema has transformed an object, its original JSON is stored too, so that an output
+ * topic does not transform it again. Such a text begins with `! `. The originals are in an extra
+ * last entry of devalue's array, which older releases ignore.
  */
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';

@@ -1,4 +1,4 @@
-/** The windows of aggregations and joins. All functions throw INVALID_ARGUMENT. */
+/** Defines windows for aggregations and joins. The functions throw INVALID_ARGUMENT for invalid arguments. */
 import { checkNames, oneOf, text } from '@relevo/client/internal';
 import { durationText, msOf } from './durations.ts';
 import type { Duration } from './durations.ts';

@@ -25,7 +25,7 @@ export class Secrets {
     this.#directory = directory;
   }
 
-  /** Fills in the references of a parsed document, where no value can change the structure of the file. */
+  /** Substitutes `${…}` in all strings. It runs after YAML parsing, so that a value cannot inject YAML. */
   fill(value: unknown, name = ''): unknown {
     if (Array.isArray(value)) return value.map((each) => this.fill(each, name));
     if (isObject(value))

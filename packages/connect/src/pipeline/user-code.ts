@@ -48,7 +48,7 @@ export async function loadFunction(
   );
 }
 
-/** Runs the transform on a record. Returns undefined if the transform drops it. */
+/** Runs the user's transform function on a record. Returns undefined if the function filters the record out. */
 export async function transformed(
   transform: Transform,
   { topic, key, value, headers, timestamp }: PipelineRecord<Data, Data>,
@@ -60,7 +60,8 @@ export async function transformed(
   const given = { topic, key: decode(key), value: decode(value), headers, timestamp };
   const result = await transform(given);
   if (result === null) return undefined;
-  // A forgotten `return` must not drop records, nor a forgotten `value` delete rows.
+  // Treat undefined as a mistake. Otherwise a transform that forgets to return would drop records,
+  // and one that forgets `value` would produce tombstones.
   if (!isObject(result))
     throw new FatalError(
       'the transform must return a record such as { ...record, value }, or null to drop it',

@@ -69,7 +69,7 @@ export class Converter {
     return converted;
   }
 
-  /** The records as the transform would get them. */
+  /** Applies the pipeline's `decode` setting to the records, but not the user's transform. */
   decoded(records: readonly SinkRecord[]): Promise<SinkRecord[]> {
     return decodedWherePossible(this.#relevo.admin, this.#pipeline, records);
   }
@@ -93,7 +93,7 @@ export class Converter {
       await this.convert(records, () => undefined);
   }
 
-  /** Replaces a tombstone's row with that of the delete event before it, which may have more of the key's columns. */
+  /** If a tombstone follows a Debezium delete event for its key, reuses that event, which has the old row's columns. */
   #withDeletion(each: Converted<Change>): Converted<Change> {
     const [previous, { record }] = [this.#previous, each.row];
     this.#previous = each;
@@ -105,7 +105,7 @@ export class Converter {
     return { record: each.record, row: previous.row, isRepeat };
   }
 
-  /** Finds the keys from a file source: HOST:PATH, with a data file's extension or a known file source's host. */
+  /** Returns the record keys that appear to come from Relevo's file source, whose keys have the form HOST:PATH. */
   async #fileKeys(records: readonly SinkRecord[]): Promise<Set<string>> {
     const keys = new Set<string>();
     let topics: readonly { topic: string }[] | undefined;

@@ -1,9 +1,10 @@
 /**
- * Records that a unique index or a foreign key refuses for now. They are stored in the target, in the transaction that moves
- * the offset, so their partition goes on and can bring the change that another partition waits for.
+ * Sets aside ("defers") records that violate a unique index or a foreign key, and retries them
+ * later. They are stored in the target, atomically with the offset. Blocking the partition instead
+ * could deadlock, because its later records may be what another partition is waiting for.
  *
- * Later records of a deferred key are deferred too. Any worker may apply the oldest records of any key, and removes them in
- * the same transaction. So each key keeps its order, and each record takes effect once.
+ * Later records with the same key are deferred too, which keeps their order. Any worker may write a
+ * key's oldest deferred records, and deletes them in the same transaction, so each is applied once.
  */
 import { Buffer } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
@@ -20,9 +21,9 @@ import type { Converted } from './conversion.ts';
 const RECORDS_MAX = 100_000;
 const BYTES_MAX = 64 * 1024 * 1024;
 /**
- * A batch with a conflict is deferred whole, because later batches often resolve it. Once deferred
- * records fill this fraction of RECORDS_MAX or BYTES_MAX, those without a conflict are written at
- * once.
+ * If a batch violates a constraint, all its records are set aside, because later batches often
+ * resolve the conflict. Once such records fill this fraction of RECORDS_MAX or BYTES_MAX, we pick
+ * out and write the ones that have no conflict themselves.
  */
 const UNTRIED_SHARE = 0.1;
 /** The default time limit for finding rows that can only be written together, as when two swap a unique value. */
@@ -46,7 +47,7 @@ export interface DeferredDeps {
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
 }
 
-/** Moves a partition's deferred records before `offset` to the store of a new timeline, and drops its later ones. */
+/** After a failover or restore, moves a partition's deferred records to `to`, dropping those at or after `offset`. */
 export async function moveDeferred(
   { from, to }: Readonly<Record<'from' | 'to', DeferredStore>>,
   { partition, offset }: Pick<SinkRecord, 'partition' | 'offset'>,
@@ -66,7 +67,7 @@ export class DeferredRecords {
   readonly #deps: DeferredDeps;
   /** A cache of the stored deferred records, by id. It may include some that another worker has since applied. */
   readonly #known = new Map<string, Deferred>();
-  /** The records that were deferred with their whole batch, and may have no conflict themselves. */
+  /** The records that were set aside because their batch violated a constraint, and were not yet tried on their own. */
   readonly #untried = new WeakSet<Deferred>();
 
   constructor(partition: number, deps: DeferredDeps) {
@@ -184,13 +185,17 @@ export class DeferredRecords {
     return [...groups.values()];
   }
 
-  /** Writes the groups in chunks. Those that fail are retried together, with their old unique values cleared. */
+  /**
+   * Writes the deferred records, which are grouped by key. Keys that fail are retried together,
+   * with their old unique values cleared first, in case two rows are swapping a value.
+   */
   async #applyAll(groups: readonly Group[], searchMs: number): Promise<boolean> {
     const isLeft = (group: Group): boolean => group.some(({ id }) => this.#known.has(id));
     const { chunkKeys } = this.#deps.store;
     const chunks = Math.ceil(groups.length / chunkKeys);
     const untried = groups.findIndex((group) => this.#hasUntried(group));
-    // Start with keys that were never tried, or else at random, because the loop may end early.
+    // The loop may stop before it reaches all chunks. So that none starves, start at a chunk with
+    // untried records, or else at a random one.
     const first = Math.floor(untried < 0 ? Math.random() * chunks : untried / chunkKeys);
     for (let n = 0; n < chunks; n++) {
       const at = ((first + n) % chunks) * chunkKeys;
@@ -203,7 +208,7 @@ export class DeferredRecords {
     return left.length < 2 || this.#applyMost(left, true, performance.now() + searchMs);
   }
 
-  /** Applies the groups, and retries without the refused ones until the rest succeeds. */
+  /** Writes the records, grouped by key, in one transaction. If some keys are rejected, retries without them. */
   async #applyMost(groups: readonly Group[], vacate: boolean, endMs: number): Promise<boolean> {
     for (let [left, round] = [groups, 0]; left.length > 0; round++) {
       if (round >= ROUNDS_MIN && performance.now() > endMs) break;

@@ -6,7 +6,7 @@ import type { Timeline } from '@relevo/domain/timeline';
 import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 
-/** Throws a FatalError, "PROBLEM. To OUTCOME, …", unless the user has listed this timeline's id in `acceptFork`. */
+/** Stops the pipeline after an unsafe failover or restore, unless the user has accepted it with `acceptFork`. */
 export function requireAccepted(
   { acceptFork = [], logger }: Pipeline,
   { id }: Timeline,
@@ -20,8 +20,8 @@ export function requireAccepted(
 }
 
 /**
- * Checks that a failover or restore cut a source's positions topic and its output at the same
- * moment. Returns the timeline id of the positions topic, to be committed as offset metadata.
+ * After a failover or restore, checks that a source's positions topic and its output topic reflect
+ * the same point in time. Returns the positions topic's timeline id, which changes at such events.
  */
 export async function checkSourceTimeline(
   pipeline: SourcePipeline,
@@ -32,7 +32,7 @@ export async function checkSourceTimeline(
   const { timeline } = history;
   const forks = forksSince(history, metadata ?? '') ?? timeline.ancestors;
   if (forks.length === 0 && metadata !== undefined) return timeline.id;
-  // Describe the default output topic only if it is listed. We may have no permission for it.
+  // Look for the output topic in the list first: `describeTopic` fails if we may not see the topic.
   const listed = (await admin.listTopics()).find(
     (one) => one.topic === (pipeline.topic ?? pipeline.name),
   );

@@ -1,6 +1,7 @@
 /**
- * The settings `decode` and `encode`. Connectors and transforms see JSON, in which a bare string has no quotes. Schemas are
- * loaded in a step of their own, whose failures end the attempt, and never follow `onError`.
+ * Implements the settings `decode` and `encode`, which convert between registry schemas and JSON.
+ * Schemas are fetched before records are converted, so that a registry failure restarts the task
+ * instead of being handled as a bad record by `onError`.
  */
 import type { Admin } from '@relevo/client';
 import type { RecordPart } from '@relevo/schema/framing';
@@ -20,7 +21,7 @@ import { bufferOf } from '../values.ts';
 const PARTS = ['key', 'value'] as const;
 const WRITERS = new WeakMap<Admin, WriterSchemas>();
 
-/** Resolves to a function that decodes one of these records. A source decodes what it has encoded. */
+/** Fetches the schemas that these records use, and returns a function that decodes any one of them to JSON. */
 export async function decoderFor(
   admin: Admin,
   pipeline: Pipeline,
@@ -78,7 +79,11 @@ export class SourceEncoder {
     this.#admin = admin;
   }
 
-  /** Encodes with cached schemas. Returns undefined if `load` is needed: there are none, or older ones refuse it. */
+  /**
+   * Encodes a record with cached schemas. Returns undefined if the caller must `load` them: none
+   * are cached, or they reject the record and may be outdated, having been fetched for an earlier
+   * batch.
+   */
   cached<Given extends Encodable>(record: Given, batch: object): Given | RefusedError | undefined {
     if (this.#pipeline.encode === undefined) return record;
     const known = this.#topics.get(record.topic);

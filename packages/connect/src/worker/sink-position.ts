@@ -1,13 +1,13 @@
 /**
- * Finds where a sink goes on in a partition. The group's offset has the metadata `TIMELINE CHECKPOINT`, and the target keeps
- * a position for each timeline. The first task on a new timeline takes the position over:
+ * Finds the offset at which a sink resumes. Each failover or restore gives a topic a new "timeline"
+ * id, and the target stores offsets per timeline. The first task on a new timeline does this:
  *
- * 1. It opens the earlier timelines in the target, which may be ahead of the group. It stops if one is beyond its fork.
- * 2. It commits that offset, still under the earlier timeline.
- * 3. It seals the earlier timelines: their offsets become a mark that names the new one. That stops workers at the old site.
- * 4. It opens the new timeline, moves the deferred records there, and commits under its id.
+ * 1. Reads the target's offset for the old timelines. Stops if it covers records that the topic lost.
+ * 2. Commits that offset to the group, still with the old timeline's id as metadata.
+ * 3. Overwrites ("seals") the target's old offsets with a marker that stops the old cluster's workers.
+ * 4. Moves the records that await a retry to the new timeline, and commits with the new id.
  *
- * After a crash the steps are repeated. A timeline that is sealed already leaves the group's offset as it is.
+ * The steps are safe to repeat after a crash.
  */
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
@@ -24,7 +24,10 @@ import { moveDeferred } from './deferred-records.ts';
 import { requireAccepted } from './forks.ts';
 import type { Task } from './task.ts';
 
-/** A sealed timeline stores an offset of at least this. No real offset is so high, so older workers stop too. */
+/**
+ * After a failover or restore, the target's offset for the old topic id is set to at least this
+ * value, which tells workers of the old cluster to stop. No real offset is this high.
+ */
 const MARK_MIN = 2 ** 52;
 
 interface Deps {
@@ -48,7 +51,8 @@ export async function findPosition(deps: Deps, signal: AbortSignal): Promise<Sin
   const from = { topic, topicId: id, timelineAt, partition, offset, checkpoint, signal };
   const ids = idsOf(history);
   if (committedId !== undefined && !ids.includes(committedId)) {
-    // An offset from before metadata.version 17 can outlive its topic, if that is deleted and created again at once.
+    // The offset was committed for another topic of the same name. Before metadata.version 17,
+    // offsets could survive if their topic was deleted and recreated at once.
     if (ids.length > 1)
       requireAccepted(deps.pipeline, history.timeline, {
         problem: `its offset ${offset} in ${partitionName(topic, partition)} is from the timeline ${committedId}, which the topic does not know`,
@@ -101,7 +105,8 @@ class TakeOver {
     const { pipeline, task, admin } = this.#deps;
     const ids = idsOf(this.#history).slice(0, -1);
     if (committedId !== undefined) return ids.slice(ids.indexOf(committedId));
-    // A copy that was restored under another name must leave the position of its original alone.
+    // A topic that was restored under a new name shares earlier ids with its original. If the
+    // pipeline reads both topics, skip those ids, because the original still uses their offsets.
     const read = (await task.deps.member.groupOffsets()).map(({ topic }) => topic);
     const others = [...new Set([...pipeline.topics, ...read])].filter(
       (one) => one !== this.#from.topic,
@@ -159,7 +164,8 @@ class TakeOver {
       throw new FatalError(
         `the connector would skip to offset ${stored}; let it store offsets by topicId, or set its offset of partition ${partition} to ${offset}`,
       );
-    // A truncation in another partition has moved this offset, and voided the deferred records.
+    // The offsets differ if another task has since emptied the table for a truncate event. The
+    // records that were waiting for a retry are then obsolete, so do not move them.
     if (stored !== offset) return;
     for (const { deferred: from } of earlier)
       if (from && to) await moveDeferred({ from, to }, { partition, offset });

@@ -169,7 +169,7 @@ export class SinkTask {
     await this.#write(target, rows.slice(start), nextOffset);
   }
 
-  /** Throws if the topic has changed its timeline while being read. That always comes with a new leader epoch. */
+  /** Throws if the topic was failed over or restored while we read it. Call it when the leader epoch changes. */
   async #checkTimeline({ topic, topicId, signal }: SinkPartition): Promise<void> {
     const { timeline } = await this.#relevo.admin.describeTopic(topic, { signal });
     if (timeline.id === topicId) return;
@@ -209,7 +209,7 @@ export class SinkTask {
   }
 
   async #refuse(record: SinkRecord, error: unknown): Promise<void> {
-    // A deferred record may be from another partition.
+    // A task also retries other partitions' records, but `#deadLetters` has only our own offsets.
     const isOwn = record.partition === this.#task.partition.partition;
     if (isOwn && this.#deadLetters.has(record.offset)) return;
     await this.#producer.send(deadLetterOf(this.#pipeline, record, error));

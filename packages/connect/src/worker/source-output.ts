@@ -19,7 +19,7 @@ type Data = string | Uint8Array | null;
 
 const PREPARER = new RecordPreparer<Data, Data>({ wallMs: Date.now }, {});
 
-/** The record with its defaults. Throws if the source has marked it as not valid. */
+/** Fills in the defaults of a source's record. Throws if the source has set the record's `error`. */
 export function completed(
   pipeline: SourcePipeline,
   record: SourceRecord,

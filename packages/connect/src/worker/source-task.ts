@@ -1,7 +1,8 @@
 /**
- * Runs a source. Its task is the one partition of its positions topic. Each transaction has records, positions, and the
- * group's offset in that partition. The coordinator refuses that offset from a worker that was replaced, and tells the next
- * worker the offset only when earlier transactions have ended. So the positions always match the records.
+ * Runs a source connector, on the worker that is assigned the only partition of the pipeline's
+ * positions topic. Each transaction writes records and source positions, and commits the group's
+ * offset for that partition. That commit fences a replaced worker, and makes its successor wait
+ * until earlier transactions have ended. So the positions always match the records.
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '@relevo/base/assert';
@@ -58,7 +59,7 @@ export async function runSource(
       const records = await output.prepare(batch.records);
       for (const record of records) pendingBytes += roughSize(record);
       if (pending.push({ ...batch, records }) === 1) schedule();
-      // A source that never waits must not keep heartbeats from running.
+      // Wait if too much is buffered. Otherwise yield, so a busy source cannot block heartbeats.
       await (pendingBytes >= PENDING_BYTES_MAX ? begun : nextTurn());
       if (reading.signal.aborted) break;
     }

@@ -49,8 +49,8 @@ export function sourceTopics(
         pipeline.logger.warn(UNCERTAIN, {
           why: `the transform may have changed the records of ${topic}`,
         });
-      // Records that retention has deleted count as written, because sinks may still have their
-      // rows.
+      // If retention has deleted records, assume that this source wrote them, because sinks may
+      // still hold the rows from those records.
       return !hasOthers && isPastZero(topic, 'earliest');
     },
   };

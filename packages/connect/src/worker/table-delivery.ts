@@ -1,11 +1,13 @@
 /**
- * Writes one partition to a table, and does what depends on the other partitions.
+ * Writes one partition to a table, and coordinates truncations and constraints with other
+ * partitions.
  *
- * The task that reads a truncation empties the target, and moves every partition to its first record after the truncation.
- * So a partition that was ahead writes its newer rows again, and one that was behind skips its older rows.
+ * The task that reads a truncate event empties the table, and sets every partition's offset to its
+ * first record after the truncation. So a partition that was ahead writes its newer rows again, and
+ * one that was behind skips its older rows.
  *
- * A deferred record is given up when none of the records that waited with it has been applied for `conflictTimeout`, and all
- * partitions have written what the topic had by then.
+ * Records that violate a constraint are retried. They count as failed once none of them has
+ * succeeded for `conflictTimeout`, and all partitions have reached the end offsets of that moment.
  */
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
@@ -27,7 +29,7 @@ import { offsetsAfter, sharedTargetError } from './truncation.ts';
 const POLL_MS = 250;
 /** The pause between retries of deferred records, as a multiple of the time that the last retry took. */
 const PAUSE_FACTOR = 3;
-/** How many batches a lagging partition reads between retries of deferred records, which they may unblock. */
+/** While a partition lags, it writes this many batches between retries of records that violated a constraint. */
 const READ_AHEAD_BATCHES = 8;
 
 interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
@@ -38,7 +40,7 @@ interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
   readonly writer: TableWriter;
 }
 
-/** A running `conflictTimeout`. It covers the `count` deferred records whose offsets are below `until`. */
+/** A running `conflictTimeout` for the `count` records below offset `until` that still violate a constraint. */
 interface Wait {
   readonly until: number;
   readonly count: number;
@@ -107,14 +109,14 @@ export class TableDelivery {
     await this.#deferred?.load();
   }
 
-  /** Whether a truncation in another partition has moved this partition's stored offset. */
+  /** Whether another task has changed our offset in the target, which it does when it applies a truncate event. */
   async isMoved(): Promise<boolean> {
     if (this.#options.onTruncate !== 'apply') return false;
     const { writer, task } = this.#deps;
     return (await writer.storedOffsets()).get(task.partition.partition) !== this.#offset;
   }
 
-  /** Checks for a moved offset and retries deferred records. The task calls it between batches and when idle. */
+  /** Retries the records that violated a constraint, if due. Throws if another task has changed our stored offset. */
   async poll(): Promise<void> {
     const startedMs = performance.now();
     if (startedMs < this.#nextPollMs) return;
@@ -124,7 +126,7 @@ export class TableDelivery {
     if (this.#deferred !== undefined && this.deferredCount > 0) await this.#retry(this.#deferred);
     const spentMs = this.deferredCount > 0 ? performance.now() - startedMs : 0;
     const pauseMs = Math.max(POLL_MS, PAUSE_FACTOR * spentMs);
-    // Workers that retry at the same moments would keep interfering with each other.
+    // Add jitter, so that the retries of different workers do not keep colliding.
     this.#nextPollMs = performance.now() + pauseMs * (0.5 + Math.random());
   }
 
@@ -152,7 +154,7 @@ export class TableDelivery {
     return wait.ends.every(({ partition, offset }) => offset <= (stored.get(partition) ?? 0));
   }
 
-  /** Whether the record's source may still send the missing change: it is copying, interrupted, or lagging. */
+  /** Whether the source pipeline that produced this record is still copying tables, is interrupted, or lags. */
   async #isSourceBehind(record: SinkRecord): Promise<boolean> {
     const { relevo, pipeline, converter } = this.#deps;
     const [{ value, timestamp } = record] = await converter.decoded([record]);

@@ -10,7 +10,7 @@ export interface TopicRules {
   readonly needsKey: boolean;
 }
 
-/** Small segments, because the newest one is not compacted, and is read at each start. */
+/** Segments are small, because the topics are read in full at each start and the active segment is not compacted. */
 const COMPACTED = { 'cleanup.policy': 'compact', 'segment.bytes': 1024 * 1024 };
 
 export async function prepareTopics(admin: Admin, pipeline: Pipeline): Promise<void> {

@@ -1,6 +1,7 @@
 /**
- * Finds the place of a truncation in every partition. Its record is in one partition only. TRUNCATE locks its table, so the
- * changes before it have a lower LSN, and the changes after it have not.
+ * Finds, in each partition, the offset that separates changes before a TRUNCATE from those after
+ * it. The truncate event is in only one partition, so the others are searched by LSN. That works
+ * because TRUNCATE locks the table: exactly the earlier changes have a lower LSN.
  */
 import type { Relevo } from '@relevo/client';
 import { envelopeOf } from '../changes.ts';
@@ -72,8 +73,8 @@ async function lastBefore(
       if (origin.table !== truncation.table) {
         if (await converter.keeps(record)) throw sharedTargetError(range.topic);
       } else if (isBefore(origin, truncation)) last = record.offset;
-      // Stop at the first later change, but not at a snapshot row ('r'): older changes may follow
-      // it.
+      // Stop at the first change that was made after the TRUNCATE. Snapshot rows ('r') do not
+      // count, because older changes can follow them in the partition.
       else if (origin.op !== 'r') return last;
     }
   }
@@ -81,8 +82,9 @@ async function lastBefore(
 }
 
 /**
- * Whether a change precedes the truncation. If both of its timestamps agree on the order, they
- * decide, because LSNs start over on a new server. Otherwise the LSN does.
+ * Whether a change was made before the TRUNCATE. Each has two timestamps: the database's and the
+ * record's. If both give the same order, they decide, as LSNs restart on a new server. Else LSNs
+ * do.
  */
 function isBefore({ lsn, op, timesMs }: Origin, truncation: Origin): boolean {
   if (lsn === truncation.lsn) return op === 't';

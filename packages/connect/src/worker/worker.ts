@@ -83,7 +83,7 @@ class Worker {
     this.#status = new StatusWriter(pipeline, producer, onStatus);
     const member = memberFactoryOf(relevo)({
       group: pipeline.id + GROUP_SUFFIX,
-      // Names sort by start time, so a source's one partition stays with the oldest worker.
+      // Members are ordered by name, so this name keeps a source on the oldest worker.
       name: `worker-${Date.now()}`,
       topics: new Map(
         pipeline.direction === 'sink'

@@ -46,7 +46,7 @@ export class Decoder extends Scanner {
     if (expected.kind !== 'union' || value === null) return value;
     const ambiguous =
       expected.wraps(this.#form) ||
-      // JSON writes NaN and Infinity as strings, which clash with a string branch.
+      // NaN and Infinity become strings in JSON, which is ambiguous if the union also has a string.
       (reader.shape(this.#form) === 'number' &&
         typeof value === 'string' &&
         expected.branchesLike('string', 'json').length > 0);
@@ -114,7 +114,8 @@ export class Decoder extends Scanner {
       const start = this.at;
       if (fields.length === 0) this.skip(source.type);
       for (const { name, type } of fields) {
-        // Aliases can give one written field to several fields of the reader.
+        // Through aliases, several reader fields can match one writer field. Rewind for each, and
+        // count the reread bytes against the work limit.
         this.spend(this.at - start);
         this.at = start;
         this.#spendOnText(name.length);
@@ -200,14 +201,14 @@ export class Decoder extends Scanner {
 
   #string(length: number): string {
     const text = this.buffer.toString('utf8', this.utf8(length), this.at);
-    // Charge more for control characters, most of which take six characters in JSON.
+    // A control character takes up to six characters in JSON (\u0001), so it counts as more work.
     if (this.#form === 'json' && /[^\t\n\r -\uffff]/.test(text)) this.#spendOnText(5 * length);
     return text;
   }
 
   #binary(reader: AvroType, writer: AvroType): unknown {
     const [to, from] = [reader.logical, writer.logical];
-    // Refuse to read one logical type as another, or a decimal's bytes as a string.
+    // Fail if the logical types differ, or if only one side has one and the base types differ too.
     if (to && from ? to.family !== from.family : (to ?? from) && reader.kind !== writer.kind)
       this.fail(`${writer.label} cannot be read as ${reader.label}`);
     this.spend(10);

@@ -159,7 +159,9 @@ export class Encoder extends Walk {
     if (isObject(value) && !isDefault(form)) {
       const [name = '', other] = this.#keysOf(value);
       const named = other === undefined ? union.branch(name) : undefined;
-      // A record or map can look like a `{ NAME: value }` wrapper. Try the decoder's form first.
+      // `{ "int": 1 }` can select the union's branch `int`, or be a map or record with that key. If
+      // this union's values are normally written without a branch name, try the map or record
+      // first.
       const [bare] = union.wraps(form) ? [] : branches;
       if (named && bare && (bare.kind === 'map' || bare.indexes.has(name)))
         return [

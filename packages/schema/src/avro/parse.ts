@@ -1,4 +1,4 @@
-/** Avro for the registry and the broker's checks. */
+/** Implements the `Schema` interface for Avro. The registry uses it, and so do brokers that validate records. */
 import { Buffer } from 'node:buffer';
 import { exactJsonText, parseExactJson } from '../exact-json.ts';
 import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';

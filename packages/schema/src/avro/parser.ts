@@ -13,7 +13,7 @@ import { Encoder } from './encoder.ts';
 import { isCount, logicalTypeOf } from './logical-types.ts';
 import { STEPS_MAX } from './walk.ts';
 
-/** `strict` checks names and defaults. `literal` also refuses an invalid decimal, whose inferred type would be wrong. */
+/** How strictly to parse: `strict` validates names and defaults, and `literal` also validates decimal types. */
 type Checks = 'none' | 'strict' | 'literal';
 
 const NAME_LENGTH_MAX = 500;
@@ -92,7 +92,7 @@ class Parser {
       throw new SchemaError(this.#origin + error.message, { cause: error });
     }
     const root = this.#type(json, '', undefined);
-    // Defaults are validated last, because one can have the type of an enclosing record.
+    // Validate defaults after parsing, because a field's type may be the record that contains it.
     const encoder = new Encoder(STEPS_MAX / 2);
     for (const [field, place] of this.#defaults) {
       try {

@@ -63,7 +63,7 @@ export function avro(
     references: references.map(referenceOf),
   };
   const own = sourceOf(definition);
-  // Text skips the strict checks, as it may come from a registry that allows bad names or defaults.
+  // Parse a schema string leniently: it may come from a registry that allows bad names or defaults.
   const { root } = parseTypes(own, isText ? 'none' : 'literal');
   return {
     schemaType: 'AVRO',

@@ -5,7 +5,7 @@ import { PayloadError } from '../schema.ts';
 export const STEPS_MAX = 5_000_000;
 export const JSON_VALUES_MAX = 150_000;
 
-/** A pass over one value. It knows the current field, and counts its work. */
+/** The base class for traversing an Avro value. It tracks the field path for errors, and limits the work done. */
 export class Walk {
   /** The first `depth` entries are the path to the current value. Maps use indexes, as their keys are user data. */
   protected readonly path: (string | number)[] = [];

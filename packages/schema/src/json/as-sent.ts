@@ -11,7 +11,7 @@ import { checkValue, isRecord } from './payload.ts';
 import { project } from './project.ts';
 import { same } from './same.ts';
 
-/** Returns JSON that is valid for `root` and parses to `output`. `INVALID`: a generated default cannot be stored. */
+/** Returns JSON that the user's schema parses to `output`, or `INVALID` if a generated default prevents that. */
 export function asSent(whole: Part, root: Node, value: unknown, output: unknown): unknown {
   if (same(value, output)) return value;
   const pruned = (form: unknown): Json => project(root, form as Json, { defaults: false });
@@ -28,7 +28,7 @@ export function asSent(whole: Part, root: Node, value: unknown, output: unknown)
   return checkValue(root, value) || same(value, pruned(filled(value, output))) ? value : INVALID;
 }
 
-/** Adds to a schema's input the properties that only its parsed output has. `cleaned` also copies its strings. */
+/** Adds to `input` the properties that only `output` has. With `cleaned`, strings are taken from `output` too. */
 export function filled(input: unknown, output: unknown, cleaned = false): unknown {
   if (cleaned && typeof input === 'string' && typeof output === 'string') return output;
   if (input === undefined || input === output) return output;

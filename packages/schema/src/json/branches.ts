@@ -14,10 +14,13 @@ import { compilePattern } from './pattern.ts';
 import { findingOf, inside, mayMatch, tooComplex, validate, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
-/** Compares a record's value with what the reader keeps of it. Throws a `PayloadError` if it would be misread. */
+/** Checks a value against its copy without unknown properties (`kept`). May throw a `PayloadError`. */
 type Guard = (value: Json, kept: Json) => void;
 
-/** Creates a guard against misread union branches, or returns undefined if the writer's schema needs none. */
+/**
+ * Creates a check that stripping unknown properties does not make a value look like another branch
+ * of its union. Returns undefined if the writer's schema has no unions, or equals the reader's.
+ */
 export function branchGuard(writer: SchemaSource, readerText: string): Guard | undefined {
   if (writer.text === readerText && writer.imports.length === 0) return undefined;
   if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;

@@ -41,11 +41,11 @@ const DISJOINT_DEPTH_MAX = 3;
 
 /** Describes how parsing with zod, Valibot or ArkType differs from plain JSON Schema validation. */
 interface Reading {
-  /** Whether the reader's schema comes from zod, Valibot or ArkType. Otherwise only the writer's does. */
+  /** Whether the reader's schema was generated from zod, Valibot or ArkType. */
   readonly isTyped?: boolean;
-  /** Whether closed objects drop the properties that they do not know. */
+  /** Whether the reader strips unknown properties where `additionalProperties: false` would reject them. */
   readonly drops?: boolean;
-  /** Whether a union takes the first branch that fits after dropping, even if a later one fits better. */
+  /** Whether the reader picks a union's first matching branch, even if a later one would keep more properties. */
   readonly takesFirstBranch?: boolean;
   /** Adjusts a subschema of the reader before it is compared with these subschemas of the writer. */
   readonly adapt?: (reader: Node, written: readonly Node[], budget: Budget) => Node;
@@ -66,9 +66,9 @@ interface Writer {
   readonly parts: readonly Node[];
   readonly types: number;
   readonly excluded: readonly Node[];
-  /** The unions in `parts` that the proof has not split into cases yet. */
+  /** The writer schema's `anyOf` and `oneOf` unions that have not yet been checked branch by branch. */
   readonly unions: readonly Union[];
-  /** The branches of the writer's unions that come before the branch being checked. */
+  /** While we check one branch of a union in the writer's schema, this holds the branches listed before it. */
   readonly earlier: readonly Node[];
   /** Whether the writer's objects, including nested ones, are treated as allowing additional properties. */
   readonly isOpened?: boolean;
@@ -80,7 +80,7 @@ const stricter = (what: string): Violation =>
     `the reader demands ${what}, which the writer does not guarantee; keep the writer's rule, or use a new property`,
   );
 
-/** Lifts `additionalProperties: false` for a reader that drops unknown properties, unless it limits their count. */
+/** Returns the schema without `additionalProperties: false`, unless it has a limit such as `maxProperties`. */
 const opened = (node: Node): Node =>
   node.additionalProperties === NEVER && node.bounds.length === 0
     ? Object.assign(new Node(), node, { additionalProperties: undefined })
@@ -172,7 +172,7 @@ class Proof {
       reader.unevaluatedProperties;
     if (intricate && writer.parts.some((part) => this.#equivalence.holds(part, reader))) return [];
     this.#budget.enter(3);
-    // If both sides are unions, split the writer's at once: it seldom fits a single branch.
+    // If both schemas are unions, go straight to checking the writer's branches one by one.
     const split = writer.unions.length === 1 && reader.unions.length > 0;
     let found = split ? [] : this.#collect(this.#keywords(writer, reader));
     if ((split || found.length > 0) && writer.unions[0])
@@ -213,7 +213,7 @@ class Proof {
     }
   }
 
-  /** The objects and arrays among the nodes and the branches of their unions. */
+  /** Flattens the unions in these schemas, and returns the schemas that can match an object or an array. */
   #containers(nodes: readonly Node[]): Node[] {
     return nodes.flatMap((each) => {
       const node = this.#equivalence.target(each);
@@ -224,7 +224,7 @@ class Proof {
 
   /** Whether `branch` can still be told from the union's `others` after the reader strips unknown properties. */
   #staysApart(branch: Node, others: readonly Node[], reader: Node): boolean {
-    /** Whether the property tells `node` from `other`, and the reader requires it and so keeps it. */
+    /** Whether property `name` distinguishes the two branches, and is required by the reader, so never stripped. */
     const marks = (name: string, node: Node, other: Node): boolean => {
       const writer = this.#and(EVERYTHING, [node]);
       const written = this.#and(EVERYTHING, this.#property(writer, name));
@@ -248,7 +248,7 @@ class Proof {
     );
   }
 
-  /** Lists the writer's values, if it has only a few. */
+  /** Lists all values that the writer's schema allows, if it is an enum, a constant, a boolean or null. */
   #values({ parts, types }: Writer): Json[] | undefined {
     const listed =
       parts.find(({ values }) => values)?.values?.values() ??
@@ -313,7 +313,7 @@ class Proof {
         yield stricter(`multipleOf ${numberText(multipleOf)}`);
     }
     if (types & TYPES.string) {
-      // A broker does not check formats, but the validators of many consumers do.
+      // Brokers ignore `format`, but many consumers check it, so adding one is a breaking change.
       if (format && !parts.some((part) => part.format === format))
         yield stricter(`the format ${clipped(format)}`);
       else if (pattern && !parts.some((part) => part.pattern?.source === pattern.source))
@@ -337,7 +337,7 @@ class Proof {
     }
   }
 
-  /** Says whether the writer keeps within a bound, for the types to which that applies. */
+  /** Whether the writer's schema guarantees a limit of the reader's, such as `minimum` or `maxLength`. */
   #implies(writer: Writer, bound: Bound): boolean {
     this.#budget.spend(10 * writer.parts.length);
     const { side, types } = bound;
@@ -562,7 +562,8 @@ class Proof {
     const [own] = possible
       .filter((each) => this.#holds(writer, each))
       .sort((a, b) => a.properties.size - b.properties.size);
-    // Ignore objects that also match an earlier branch of the writer: they are written as that one.
+    // Whether this reader branch could accept the object and strip some of its properties. Objects
+    // that match an earlier branch of the writer's union do not count: the writer uses that branch.
     const takesMore = (branch: Node): boolean =>
       this.#lossless.#mayDrop(writer, branch) &&
       !this.#containers(writer.earlier).some((each) =>
@@ -591,7 +592,7 @@ class Proof {
     );
   }
 
-  /** The properties that have the same value in every object of the writer. */
+  /** Returns the writer schema's discriminators: required properties with one value, like `{ type: 'refund' }`. */
   #tags({ parts }: Writer): Json {
     const required = this.#names(parts, (part) => part.required);
     const tags = parts.flatMap((part) => part.tags);

@@ -56,7 +56,7 @@ export function compile(source: SchemaSource, options: Options): { root: Node; j
   }
 }
 
-/** Lists all that a definition refers to, each name once. */
+/** Returns a schema's text together with a flat list of all schemas that it references, directly or not. */
 export function sourceOf(root: SchemaDefinition): SchemaSource {
   const texts = new Map<string, string>();
   const visit = ({ references }: SchemaDefinition): void => {
@@ -189,7 +189,7 @@ class Compiler {
     return node;
   }
 
-  /** Reads the draft, the id and the anchors. Returns whether `$ref` replaces the subschema. */
+  /** Reads `$schema`, `$id` and anchors. Returns true if a `$ref` overrides its sibling keywords (up to draft 7). */
   #identify(place: Place): boolean {
     const dialect = child(place, '$schema');
     if (dialect !== undefined) {
@@ -442,7 +442,7 @@ class Compiler {
     for (const step of pointer) {
       this.#budget.spend(10);
       target = target && child(target, step.replaceAll('~1', '/').replaceAll('~0', '~'));
-      // The pointer may pass through a subschema with its own `$id`, which changes the base URI.
+      // Reuse the scope of an already compiled subschema, whose `$id` may change the base URI.
       const known = isJsonObject(target?.value) && this.#nodes.get(target.value);
       if (known) target = this.#places.get(known);
     }

@@ -1,6 +1,7 @@
 /**
- * Derives the JSON Schema that is registered for a Standard Schema. It describes the definition's
- * input, with closed objects, and with notes for what JSON Schema cannot say (`derived/notes.ts`).
+ * Generates the JSON Schema to register for a zod, Valibot or ArkType schema. It describes values
+ * before any transform, and forbids additional properties. See `derived/notes.ts` for its
+ * annotations.
  */
 import { exactJsonText } from '../exact-json.ts';
 import { SchemaError } from '../schema.ts';
@@ -38,7 +39,7 @@ interface Derived {
   readonly text: string;
   /** The compiled `text`, which every stored value must satisfy. */
   readonly root: Node;
-  /** The schema by which a reader drops unknown properties, before it runs the user's schema. */
+  /** Consumers strip the properties that this JSON Schema does not allow, before they run the user's schema. */
   readonly known: Node;
 }
 
@@ -68,12 +69,12 @@ export function derive(schema: StandardSchema): Derived {
   addNote(closed.raw, 'plain', plainDigestOf(plain));
   const text = exactJsonText(closed.raw);
   const root = compileOwn(text);
-  // Zod's `preprocess` may read undeclared properties, such as a field's old name. So with it,
-  // readers strip them only from objects that the user made strict.
+  // A `z.preprocess` function may need undeclared properties, such as a field's old name. If there
+  // is one, consumers strip unknown properties only from objects that the user declared as strict.
   return { text, root, known: preprocesses ? compileOwn(given) : root };
 }
 
-/** Marks the union branches that are strict objects, which cannot be seen any more once all objects are closed. */
+/** Annotates the union branches that the user made strict, before all objects get `additionalProperties: false`. */
 function withStrictBranches(text: string): string {
   if (!text.includes('"anyOf"')) return text;
   const root = compileOwn(text);

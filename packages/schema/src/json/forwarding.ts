@@ -25,7 +25,7 @@ interface Origin extends Forwarding {
   readonly inputs?: Set<string>;
 }
 
-/** Turns a value back into the schema's input. Throws a `PayloadError` if a field is ambiguous or irreversible. */
+/** Undoes the schema's transforms on a parsed value. Throws a `PayloadError` if that is impossible or ambiguous. */
 export function inputOf(part: Part, value: unknown, given: Origin, path: Path = []): unknown {
   const reading = readingOf(value);
   const from: Origin = reading
@@ -47,11 +47,12 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
   if (entry && from.inputs?.has(entry)) {
     if (from.kind === 'derived' || from.isConstant?.(path)) return value;
-    // The value equals the one that was read, but may also be the handler's own constant.
+    // We cannot tell whether the user's code copied this value from the consumed record, so that it
+    // is already transformed, or set it to a constant that happens to be equal.
     if (same(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
   }
-  // A value that the original JSON lacks may come from a default. Find an input that parses to it,
-  // because a default such as the current time would differ if it were computed again.
+  // If the consumed JSON lacks this field, its value may be a default such as the current time.
+  // Omitting it again would give another value, so look for JSON that parses to exactly this one.
   const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
   const reversed = mayReverse ? part.inputFor(value) : INVALID;
   if (reversed !== INVALID) return reversed;
@@ -105,7 +106,7 @@ export function conversionIn(
   return undefined;
 }
 
-/** Applies `inputOf` to the schema inside a wrapper, a union or a transform. */
+/** Undoes the transforms of the schemas nested in `part`, such as an optional's inner type or a union's branch. */
 function fromInside(part: Part, value: unknown, from: Origin, path: Path): unknown {
   const { shape } = part;
   if (shape.kind === 'wrapper')
@@ -116,7 +117,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
     return passed && passed !== value ? passed : inputOf(shape.inner, value, from, path);
   }
   for (const option of shape.kind === 'union' ? shape.optionsFor(value) : []) {
-    // Try each union option as `input` or `read` first. As `output`, a mismatch would throw.
+    // Never probe a branch with the kind 'output', for which `inputOf` throws if it does not match.
     const kind = from.kind === 'input' ? 'input' : 'read';
     const input = inputOf(option, value, { ...from, kind }, path);
     if (option.run(input) === INVALID) continue;
@@ -125,7 +126,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
   return value;
 }
 
-/** Undoes a transform of a whole object: unchanged properties come from `source`, the JSON that was read. */
+/** Undoes a transform on an object. Properties that the user left unchanged get their original JSON from `source`. */
 function overlaid(part: Part, value: unknown, changed: unknown, source: unknown): unknown {
   if (same(part.run(source), value)) return source;
   if (!isRecord(value) || !isRecord(changed) || !isRecord(source)) return INVALID;

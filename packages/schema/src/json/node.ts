@@ -85,7 +85,7 @@ export function conjunctsOf(nodes: readonly Node[], budget: Budget): Node[] {
   return [...all];
 }
 
-/** The subschemas that the node itself applies to a property. */
+/** Returns the schemas for property `name`, from `properties`, `patternProperties` or `additionalProperties`. */
 export function propertySchemas(node: Node, name: string, budget: Budget): Node[] {
   budget.spend(2);
   const declared = node.properties.get(name);
@@ -114,7 +114,7 @@ const TYPE_TEXTS = Array.from({ length: ALL_TYPES + 1 }, (_, types) =>
 );
 export const typesText = (types: number): string => TYPE_TEXTS[types] ?? '';
 
-/** Two values have the same key if JSON Schema calls them equal. */
+/** Returns a string to use as a Map key for a value. Values that are equal in JSON Schema get the same string. */
 export function keyOf(value: Json, budget: Budget): string {
   let key: string;
   if (typeof value === 'string') key = `${value.length}"${value}`;

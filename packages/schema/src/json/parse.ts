@@ -43,7 +43,7 @@ class JsonSchema implements Schema {
   readonly canonical: string;
   readonly #root: Node;
   readonly #json: Json;
-  /** The schema with its computed defaults made required, for writers that cannot compute them. */
+  /** A stricter schema for `fromJson`. It requires the fields whose defaults only the user's code can compute. */
   readonly #complete: Node | undefined;
 
   constructor(root: Node, json: Json, complete: Node | undefined) {
@@ -89,7 +89,7 @@ class JsonSchema implements Schema {
   }
 
   fromJson(json: string): Payload {
-    // UTF-8 cannot hold half of a surrogate pair, but an escape can.
+    // Write lone surrogates as \uXXXX escapes, because encoding them as UTF-8 would corrupt them.
     const text = json
       .replace(/^\uFEFF/, '')
       .replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);

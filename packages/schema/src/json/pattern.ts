@@ -11,14 +11,14 @@ import type { Budget } from './budget.ts';
 import type { Matcher } from './node.ts';
 
 const PATTERN_LENGTH_MAX = 10_000;
-/** All schemas share one cache, because a short pattern can have a large automaton. */
+/** The size limit of the global cache of compiled regexes. Even a short regex can take a lot of memory. */
 const CACHE_BYTES_MAX = 32 * 1024 * 1024;
 const cache = new Map<string, Automaton>();
 let cacheBytes = 0;
 
 /** Throws a `SyntaxError` if the pattern is invalid or not supported. */
 export function compilePattern(source: string, parsing: Budget): Matcher {
-  // A cached pattern costs as much as a new one, so that the limits do not depend on the cache.
+  // A cache hit counts as the same work, so that reaching the work limit is deterministic.
   const cached = cache.get(source);
   if (cached === undefined) build(source, parsing);
   else parsing.spend(cached.buildSteps);
@@ -149,7 +149,7 @@ class Automaton {
       budget.spend(steps + 3 * next.length);
       matched ||= next.length === 0;
       if (asserts !== undefined) {
-        // Only top-level `^` and `$` are cacheable. Other assertions depend on the position.
+        // Do not cache a transition through `\b` or a lookaround: it depends on the nearby text.
         cacheable &&= !this.#nested && (asserts === atStart || asserts === atEnd);
         if (!asserts(text, at, budget)) continue;
       }
@@ -254,7 +254,7 @@ const characterSets = new Map<string, RegExp>();
 function characterTest(tree: AST.Node): CharacterTest {
   switch (tree.type) {
     case 'Character':
-      // Other dialects give a meaning to `\A` or `\p{Alnum}`, which would be read as plain letters.
+      // Reject escapes from other regex dialects, such as `\A`, which JavaScript would read as "A".
       if (/^\\[^\W\d_bfnrtv]$/.test(tree.raw))
         throw new SyntaxError(`ECMAScript has no such ${tree.raw} escape`);
       return (code) => code === tree.value;

@@ -13,7 +13,7 @@ import type { Violation } from './validate.ts';
 /** The limit for the scalars, arrays, objects and property names in one document, which parsing must all build. */
 export const VALUES_MAX = 250_000;
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-/** Finds every number in an array or object that a double may not hold, and some text in strings. */
+/** Matches numbers in JSON text that `JSON.parse` might round. It can also match inside strings. */
 const LONG_NUMBER = /[:,[][ \t\r\n]*-?([\d.]{16}[\d.eE+-]*|[\d.]{1,15}[eE][\d+-]+)/g;
 
 /** A quick test before the slower LONG_NUMBER. V8 runs 16 copies of the class faster than `{16}`. */
@@ -60,7 +60,7 @@ function parseNatively(text: string): Json | undefined {
     const value = JSON.parse(text) as Json;
     return typeof value === 'number' || isTooDeepOrLarge(value, DEPTH_MAX) ? undefined : value;
   } catch {
-    // The exact parser reports the same error with its position, and without quoting the text.
+    // The caller falls back to `parseExactJson`, whose error has a position and leaks no user data.
     return undefined;
   }
 }

@@ -1,4 +1,4 @@
-/** Reads a value of another version of a schema into this one. */
+/** Adapts a value written with another schema version: strips unknown properties, and fills in defaults. */
 import { isJsonObject, setOwn } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';

@@ -36,7 +36,7 @@ const isObject = (value: unknown): value is object => typeof value === 'object' 
 export const readingOf = (value: unknown): Reading | undefined =>
   isObject(value) ? readings.get(value) : undefined;
 
-/** Whether a schema may have transformed the value or an object in it. Nesting that suggests a cycle gives true. */
+/** Whether the value is or contains an object that a schema has transformed. True if it is too deep to search. */
 export const hasReadings = (value: unknown, depth = 0): boolean =>
   isObject(value) &&
   (depth > DEPTH_MAX ||
@@ -72,7 +72,7 @@ export function noteReading(output: unknown, input: unknown, depth = 0): Reading
   return reading;
 }
 
-/** Remembers that `copy` was parsed from the same JSON as `original`. */
+/** If we remember the JSON from which a schema parsed `original`, remembers the same JSON for `copy`. */
 export function copyReading(original: object, copy: object): void {
   const reading = readings.get(original);
   if (reading !== undefined) readings.set(copy, { ...reading, output: copy });

@@ -14,7 +14,7 @@ import { validate } from './validate.ts';
 const STEPS_MAX = 500_000;
 /** The most required properties that the fast path handles, because it tracks them as the bits of one integer. */
 const REQUIRED_MAX = 30;
-/** A double holds this many digits exactly, and the powers of ten up to there. */
+/** A number with up to this many digits can be parsed with plain arithmetic, without losing precision. */
 const DIGITS_MAX = 15;
 const [QUOTE, COMMA, MINUS, DOT, ZERO, COLON] = [0x22, 0x2c, 0x2d, 0x2e, 0x30, 0x3a];
 const [OPEN_ARRAY, BACKSLASH, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = [
@@ -27,7 +27,7 @@ interface Property {
   readonly bytes: Uint8Array;
   readonly node: Node;
   readonly requiredBit: number;
-  /** The property that followed this one last time. Writers keep their order, so most names need no look-up. */
+  /** The property that came next in the last payload. It is tried first, which usually saves a map lookup. */
   next: Property | undefined;
 }
 
@@ -112,7 +112,7 @@ class Scanner {
     return this.#take(CLOSE_OBJECT) && missing === 0;
   }
 
-  /** Scans a string, and returns undefined if it is invalid. Without `isBuilt`, it may return '' for the text. */
+  /** Scans a JSON string; undefined if invalid. Pass `isBuilt: false` to skip decoding if the text is unused. */
   #string(isBuilt: boolean): string | undefined {
     const bytes = this.#bytes;
     const start = this.#at;

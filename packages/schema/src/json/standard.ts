@@ -1,8 +1,8 @@
 /**
- * Typed topics from any Standard Schema (standardschema.dev) that gives JSON Schema.
+ * Lets typed topics use zod, Valibot, ArkType or any other Standard Schema (standardschema.dev).
  *
- * A record holds the schema's input (see `stored-form.ts`), and readers run the schema on it. So a transform
- * takes effect once, and its output need not be JSON.
+ * A record holds the value before the schema's transforms, and consumers run the schema on it. So a
+ * transform takes effect only once, and its result need not be JSON.
  */
 import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
@@ -68,14 +68,14 @@ export function standardSchema<In, Out>(
     try {
       return withDefaults(whole, given, { onUnstored });
     } catch (error) {
-      // A default has no JSON form of its own. Try to derive the JSON from the whole parsed output.
+      // Filling in defaults field by field failed. Try taking them from the fully parsed value.
       const output = parse(given);
       const form = asSent(whole, root, given, output);
       if (isFaithful(form, output)) return form;
       throw error;
     }
   };
-  /** Copies into the JSON to store what only the parsed output shows: added fields and cleaned-up strings. */
+  /** Updates the JSON to write with the fields that parsing added and the strings that it changed, as by `trim`. */
   const completed = (stored: unknown, output: unknown): unknown => {
     for (const withStrings of [true, false]) {
       const full = filled(stored, output, withStrings);
@@ -93,11 +93,11 @@ export function standardSchema<In, Out>(
     if (same(input, output) && isJsonValue(input)) return input;
     const stored = cleaned(whole, input, output);
     if (stored === input && !checkValue(root, input)) return completed(input, output);
-    // ArkType passes undeclared properties to a transform. Drop them if the output stays equal.
+    // ArkType keeps undeclared properties, but the registered schema forbids them, so strip them.
     const declared = checkValue(root, stored) ? pruned(root, stored) : stored;
     if (declared !== stored && checkValue(root, declared)) return input;
-    // Store the normalized value only if it parses to the same output, or if the input's output
-    // varies anyway, as with a computed fallback.
+    // Write the cleaned-up value only if it parses to the same result as the original input. Skip
+    // that test if parsing is not deterministic, as with a random fallback value.
     const isSafe = same(whole.run(declared), output) || !same(whole.run(input), output);
     return completed(isSafe ? declared : input, output);
   };
@@ -123,7 +123,7 @@ export function standardSchema<In, Out>(
       const stored = payload ? withDoubles(decode(payload).value) : value;
       const output = whole.run(stored);
       const found = conversionIn(value, stored, output);
-      // Check again with the JSON that would be written, so that `trim` and the like do not count.
+      // Recheck after applying idempotent transforms such as `trim`, which are safe to run twice.
       return found && !payload ? conversionIn(value, storedForm(value), output) : found;
     },
     reader(writer, onDropped) {
@@ -148,7 +148,8 @@ function run<Out>(schema: StandardSchema<unknown, Out>, value: unknown): Result<
   try {
     const result = schema['~standard'].validate(value);
     if (!('then' in result)) return result;
-    // Ignore the promise. Zod also returns one if a transform throws, so rerun it for the error.
+    // Async schemas are not supported. But zod also returns a promise if a transform throws, so
+    // parse again synchronously to get that error.
     result.catch(() => undefined);
     if ('safeParse' in schema && typeof schema.safeParse === 'function') schema.safeParse(value);
   } catch (error) {

@@ -1,6 +1,6 @@
 /**
- * A record holds what was sent, with its defaults filled in and its clean-ups done. A clean-up, such as `trim`, is a step whose
- * result is JSON that the step would leave as it is. Every other step is a conversion, which only readers apply.
+ * Works out the JSON that a producer writes: the user's value with defaults filled in, and with
+ * idempotent transforms such as `trim` applied. All other transforms are applied only by consumers.
  */
 import { types } from 'node:util';
 import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
@@ -8,9 +8,9 @@ import type { Part, Path } from './parts/part.ts';
 import { isJsonValue, isRecord } from './payload.ts';
 import { same } from './same.ts';
 
-/** Two calls of a default are this far apart, so that one that reads the clock gives two values. */
+/** The pause between two test calls of a default function, so that one like `Date.now()` gives different values. */
 const CLOCK_TICK_MS = 2;
-/** Matches what may be today's date, which varies too slowly to observe. Constant dates tend to be 1970 or 9999. */
+/** Matches dates from 2020 to 2089. A default in that range is assumed to be "today" rather than a constant. */
 const RECENT_DATE = /^20[2-8]\d-\d\d-\d\d/;
 /** Caches the last input and output for which `isConstant` was true, for each subschema. */
 const constants = new WeakMap<Part, { readonly input: unknown; readonly output: unknown }>();
@@ -34,7 +34,7 @@ export function computedField(whole: Part, input: unknown): Path | undefined {
   try {
     withDefaults(whole, input, { onAbsent });
   } catch {
-    // Ignore a default that has no JSON form: no producer could have put it into the record.
+    // `withDefaults` throws for a default that cannot be written as JSON. Do not report that field.
   }
   return found;
 }
@@ -72,8 +72,8 @@ export function withDefaults(
       const option = chosen(options, value);
       const filled = option ? withDefaults(option, value, hooks, path) : value;
       if (filled === value || chosen(options, filled) === option) return filled;
-      // The defaults make the value match another union option. Keep them only if it parses the
-      // same.
+      // With its defaults filled in, the value matches a different branch of the union. That is
+      // acceptable only if both branches give the same result.
       return same(part.run(filled), option?.run(filled))
         ? filled
         : leftToReaders(part, value, path);
@@ -86,7 +86,7 @@ export function withDefaults(
       const passed = shape.inner.run(filled);
       const wanted = withDefaults(shape.next, passed, hooks, path);
       if (Object.is(wanted, passed)) return filled;
-      // Also try the value as JSON text, because the pipe's first stage may parse JSON.
+      // Find an input that the first stage turns into `wanted`. That stage may be a `JSON.parse`.
       const input = [wanted, isJsonValue(wanted) && JSON.stringify(wanted)].find((each) =>
         same(shape.inner.run(each), wanted),
       );
@@ -103,7 +103,7 @@ export function cleaned(part: Part, value: unknown, output: unknown, path: Path 
     case 'leaf':
       return settled(part, value, output);
     case 'container':
-      // The library may have read members from a class's getters.
+      // Include inherited properties, such as class getters, because the schema reads those too.
       return mapMembers(shape, withInherited(value, shape.declared), (inner, member, step) => {
         const result = memberOf(output, step);
         if (result === undefined && (inner === undefined || member === undefined)) return undefined;
@@ -136,14 +136,14 @@ export function cleaned(part: Part, value: unknown, output: unknown, path: Path 
 const chosen = (options: readonly Part[], value: unknown): Part | undefined =>
   options.length === 1 ? options[0] : options.find((option) => option.run(value) !== INVALID);
 
-/** Picks what to store: `output` if parsing it again changes nothing, or else `value`, as JSON if possible. */
+/** Picks the JSON to write: the parsed `output` if the transform is idempotent, or else the original `value`. */
 function settled(part: Part, value: unknown, output: unknown): unknown {
   if (!isJsonValue(value)) {
     const input = output === undefined ? INVALID : part.inputFor(output);
     return input === INVALID ? value : input;
   }
   if (same(value, output) || !isJsonValue(output) || !same(part.run(output), output)) return value;
-  // Do not store an output that still needs a default: one like `Date.now()` would differ later.
+  // If `output` lacks a field that has a default, each consumer might compute another value for it.
   return withDefaults(part, output) === output ? output : value;
 }
 
@@ -166,7 +166,11 @@ function isConstant(part: Part, input: unknown): boolean {
   return true;
 }
 
-/** Leaves a default that cannot be stored for readers to fill in. Throws unless it is a constant. */
+/**
+ * Called when a default cannot be written into the record, so that each consumer must apply it.
+ * Returns `input` unchanged if the default is a constant. Otherwise throws, as consumers would
+ * disagree.
+ */
 function leftToReaders(part: Part, input: unknown, path: Path): unknown {
   if (isConstant(part, input)) return input;
   throw refusal(

@@ -20,8 +20,9 @@ export type JsonSchemaReference =
   | SchemaDefinition['references'][number];
 
 /**
- * A JSON Schema, as an object or as text, with the static type that you state. It is registered as it is.
- * Readers drop what closed objects do not know, and fill in defaults. Throws a `SchemaError` if it is invalid.
+ * Uses a JSON Schema (an object or text) for a topic, with `T` as its TypeScript type. It is
+ * registered unchanged. Consumers fill in defaults, and strip the properties that
+ * `additionalProperties: false` forbids. Throws a `SchemaError` if the schema is invalid.
  */
 export function jsonSchema<T = unknown>(
   schema: object | string,
@@ -35,7 +36,7 @@ export function jsonSchema<T = unknown>(
       definition: ('schema' in each ? each.schema : each).definition,
     })),
   };
-  // A schema given as text skips the strict checks, because it may come from a laxer registry.
+  // Parse a schema string leniently, because it may come from a registry with fewer checks.
   const { root } = compile(sourceOf(definition), {
     strict: typeof schema !== 'string',
     compilePattern,

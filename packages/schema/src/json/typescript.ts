@@ -1,4 +1,4 @@
-/** Writes the TypeScript type of a JSON Schema. Every valid value has the type, which may be wider. */
+/** Generates a TypeScript type from a JSON Schema. The type covers all valid values, and maybe some invalid ones. */
 import { ExactNumber, isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import type { GeneratedCode, SchemaDefinition } from '../typed-schema.ts';
@@ -112,7 +112,8 @@ class TypeWriter {
       return `${comment(each, indent)}${indent}${key}${required.has(name) ? '' : '?'}: ${this.#type(each, indent)};`;
     });
     const patterns = node.patternProperties.map(([, each]) => each);
-    // An object that is open only by default gets no index signature, so that a misspelled name does not compile.
+    // An object with declared properties gets an index signature only if its schema explicitly
+    // allows more. That way, a misspelled property is a compile error.
     if (lines.length === 0) {
       lines.push(
         `${indent}[name: string]: ${union([...patterns, node.additionalProperties ?? ANY].map((each) => this.#type(each, indent)))};`,

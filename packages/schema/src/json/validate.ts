@@ -28,7 +28,7 @@ export interface Violation {
   readonly message: string;
 }
 
-/** The properties or items that keywords have looked at. Only `unevaluated…` asks for them. */
+/** The property names or item indexes validated so far, for `unevaluatedProperties` and `unevaluatedItems`. */
 type Evaluated = Set<string | number> | undefined;
 
 export const NOT_ALLOWED = 'is not allowed by the schema';
@@ -257,13 +257,13 @@ function validateObject(
 ): Violation | undefined {
   const { required } = node;
   let [count, present] = [0, 0];
-  // Most writers keep the order of the schema, which saves a look-up for each required name.
+  // Fast path: tick off the required properties while they appear in the schema's order.
   for (const name in object) {
     count++;
     if (present < required.length && name === required[present] && object[name] !== undefined)
       present++;
   }
-  // Large objects are hash tables, which are slow to list.
+  // Large objects count as more work, because V8 stores them as hash tables, which iterate slowly.
   budget.spend(required.length + count * (count > 100 ? 24 : 2));
   for (const name of required.slice(present))
     if (own(object, name) === undefined) return inside(name, violation('is required'));

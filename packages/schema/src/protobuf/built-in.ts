@@ -1,4 +1,4 @@
-/** The imports that clients expect a registry to have. Only names, numbers and types matter here. */
+/** The .proto files from Google and Confluent that a schema may import without registering them. */
 import type { DescFile } from '@bufbuild/protobuf';
 import * as wkt from '@bufbuild/protobuf/wkt';
 
@@ -21,7 +21,7 @@ const uses = (name: string): string => `import "google/protobuf/${name}.proto";`
 
 const DATE = 'int32 year; int32 month; int32 day';
 const TIME = 'int32 hours; int32 minutes; int32 seconds; int32 nanos';
-/** The file that declares Confluent's options, their number, and a pattern for their names. */
+/** Confluent's custom options, such as `confluent.field_meta`: their file, extension number and name pattern. */
 export const META: Readonly<{ file: string; number: number; name: RegExp }> = {
   file: 'confluent/meta.proto',
   number: 1088,
@@ -104,7 +104,7 @@ const PACKAGES = {
     decimal: message('Decimal', 'bytes value; uint32 precision; int32 scale'),
     variant: message('Variant', 'bytes metadata; bytes value'),
   },
-  // Some of Confluent's clients know the decimal under this path.
+  // Some Confluent clients import decimal.proto from `confluent/types/`, with an "s".
   'confluent.types': { decimal: 'import public "confluent/type/decimal.proto";' },
 };
 

@@ -1,6 +1,7 @@
 /**
- * Compares two versions by the rules of Confluent's registry, under its names for the changes. Messages are matched by name,
- * and fields by number. A change that these rules allow, but that gives data another meaning, is a warning.
+ * Checks two Protobuf schemas for compatibility, with the rules and error names of Confluent's
+ * registry. Messages are matched by name, and fields by number. An allowed change that alters the
+ * data's meaning gives a warning.
  */
 import type { DescEnum, DescMessage, DescOneof } from '@bufbuild/protobuf';
 import { nestedTypes } from '@bufbuild/protobuf/reflect';

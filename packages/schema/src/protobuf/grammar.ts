@@ -135,7 +135,7 @@ export class Grammar extends Tokens {
     return declaration;
   }
 
-  /** Reads what both a file and a message can hold. Returns false if something else follows. */
+  /** Parses a `message`, `enum` or `extend` declaration. Returns false if the next token starts none of them. */
   #type(
     parent: pb.FileDescriptorProto | pb.DescriptorProto,
     messages: pb.DescriptorProto[],
@@ -347,7 +347,7 @@ export class Grammar extends Tokens {
     if (dot >= 0) this.token = this.token.slice(0, Math.max(dot, 1));
   }
 
-  /** The value of a message is written in Protobuf's text format. */
+  /** Parses an option's value: a literal, or a message in Protobuf's text format, such as `{ a: 1 }`. */
   #optionValue(depth: number): Option['value'] {
     if (depth > NESTING_MAX) this.fail(`the option is nested more than ${NESTING_MAX} deep`);
     if (this.token !== '{' && this.token !== '<') return this.literal();

@@ -107,7 +107,7 @@ export class JsonDecoder extends Conversion {
       const text = isUnset
         ? this.#unset(field)
         : this.#field(field, values ?? [], joined(path, field.name), depth);
-      // A wrapper, Struct, ListValue or Value is written as its one field.
+      // Well-known types like Int32Value or Struct become just their field's value, not an object.
       if (special !== undefined) return text;
       const name = this.#asRow
         ? field.name
@@ -184,7 +184,7 @@ export class JsonEncoder extends Conversion {
     if (text.length > PAYLOAD_BYTES_MAX)
       fail('', `the JSON has more than ${PAYLOAD_BYTES_MAX} characters`);
     try {
-      // A message in a list takes two levels of JSON.
+      // Allow twice the depth, because a repeated message field nests twice in JSON: `[{ … }]`.
       this.#message(layout, parseExactJson(text, 2 * DEPTH_MAX, VALUES_MAX), '', 1);
     } catch (error) {
       if (error instanceof SyntaxError) fail('', `invalid JSON: ${error.message}`, error);

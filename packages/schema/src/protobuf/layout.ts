@@ -22,13 +22,13 @@ export interface Field {
 }
 
 export class Layout {
-  /** A map entry has no descriptor. */
+  /** The message's descriptor. Undefined for the implicit key-value message of a map field. */
   readonly desc: DescMessage | undefined;
   readonly name: string;
   readonly fields: Field[] = [];
   readonly required: Field[] = [];
   readonly byNumber: Map<number, Field> = new Map();
-  /** Fields are listed under their JSON names too. */
+  /** The message's fields, each under both its .proto name and its JSON name. */
   readonly byName: Map<string, Field> = new Map();
   readonly extensionRanges: readonly Range[];
 
@@ -150,7 +150,10 @@ export const indexesOf = ({ parent, file, proto }: DescMessage): number[] =>
     ? [file.proto.messageType.indexOf(proto)]
     : [...indexesOf(parent), parent.proto.nestedType.indexOf(proto)];
 
-/** Resolves Confluent's message indexes. There may be two results, as only some serializers count map entry types. */
+/**
+ * Finds the message type that a payload's message indexes (Confluent's wire format) point to. There
+ * may be two candidates, because only some serializers count the implicit entry types of maps.
+ */
 export function messagesAt(file: DescFile, layouts: Layouts, indexes: readonly number[]): Layout[] {
   let counted = file.messages[indexes[0] ?? 0];
   let uncounted = counted;

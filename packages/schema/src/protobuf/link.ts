@@ -52,7 +52,7 @@ interface LinkDeps {
   readonly definitions: Definitions;
   /** The files whose types this one may use. */
   readonly visible: ReadonlySet<string>;
-  /** Adds the import of a built-in file, which schemas may leave out, and makes that file visible. */
+  /** Adds a missing import of a built-in file, such as google/protobuf/timestamp.proto, to the schema. */
   readonly addImport: (path: string) => void;
   readonly strict: boolean;
   readonly spend: Spend;
@@ -92,7 +92,7 @@ export class Linker {
     }
   }
 
-  /** Whether the file, as text or as a descriptor, uses an option of Confluent that nothing declares. */
+  /** Whether the file uses an option such as `confluent.field_meta` without importing its declaration. */
   lacksMeta(): boolean {
     const { definitions, spend } = this.#deps;
     const { proto, options } = this.#file;
@@ -130,7 +130,7 @@ export class Linker {
         const { field, oneofDecl, nestedType, enumType, extension } = declared;
         this.#define(name, [field, oneofDecl, nestedType, enumType, extension], depth + 1);
       } else if ('method' in declared) this.#define(name, [declared.method], depth);
-      // protoc scopes enum values as siblings of their enum. Other registries do not enforce that.
+      // protoc forbids two enums in one scope to share a value name. We do so only in strict mode.
       else if ('value' in declared)
         this.#define(this.#deps.strict ? scope : name, [declared.value], depth);
     }

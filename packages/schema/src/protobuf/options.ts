@@ -1,4 +1,4 @@
-/** Translates options between text and descriptors. An option that no import declares is refused in both forms. */
+/** Converts Protobuf options between .proto text and descriptors. Undeclared custom options are rejected. */
 import { create, mergeFromBinary, toBinary } from '@bufbuild/protobuf';
 import type { DescMessage, Message } from '@bufbuild/protobuf';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
@@ -35,7 +35,7 @@ const singleFields = (option: Option): Option[] =>
     ? option.value.map((field) => ({ ...option, value: [field] }))
     : [option];
 
-/** Writes parsed options into the descriptors: the standard ones without `layouts`, and the custom ones with it. */
+/** Stores parsed options in the descriptors: the standard options if `layouts` is undefined, else the custom ones. */
 export function setOptions(
   file: ParsedFile,
   layouts: Layouts | undefined,
@@ -95,10 +95,10 @@ export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt)
   for (const [owner, { scope, list }] of file.options)
     for (const option of list) {
       const options = new Map([[owner, { scope, list: [option] }]]);
-      // Spend outside the `try`, so that an exhausted budget is not swallowed.
+      // `spend` throws at the work limit. Keep it outside the `try`, which would ignore that.
       spend(1);
       try {
-        // Errors use offset 0, as finding each refused option's line would take quadratic time.
+        // Report errors at position 0: most are discarded, and finding line numbers is slow.
         setOptions({ ...file, options }, layouts, spend, (_, cause) => failAt(0, cause));
       } catch (error) {
         if (!(error instanceof SchemaError) || option.name === 'features') throw error;
@@ -140,7 +140,7 @@ export function optionTexts(
           spend((field.name.length + text.length) / 64);
           return text;
         });
-      // The order of a map has no meaning, except that the last entry for a key wins.
+      // Normalize a map field: keep only the last entry for each key, and sort the entries.
       const kept =
         field.label === 'map'
           ? [...new Map(texts.map((text) => [MAP_KEY.exec(text)?.[0], text])).values()].sort()
@@ -156,7 +156,8 @@ export function optionTexts(
   if (owner.options.uninterpretedOption.length > 0) fail('uninterpreted options are not supported');
   return entries(layout, bytes).map(([field, text]) => {
     if (field.desc.kind === 'field') return `${field.name} = ${text}`;
-    // Confluent's clients look for names without a leading dot, so it is written only where it is needed.
+    // Confluent's clients do not recognize option names with a leading dot. Add the dot only if a
+    // name in an inner scope would otherwise shadow this one.
     const { typeName } = field.desc;
     const isHidden =
       lookUp(typeName, scope, spend, (name) => layout.byName.get(`[${name}]`)) !== field;

@@ -12,7 +12,7 @@ export const SCALAR_TYPES: ReadonlyMap<string, number> = new Map(
   ),
 );
 
-// The names pass through an object's keys to be interned, so that they compare quickly.
+// Using the names as object keys makes V8 intern them, which speeds up later string comparisons.
 const NAMES = new Map(
   Object.entries(Object.fromEntries(SCALAR_TYPES)).map(([name, type]) => [
     type,

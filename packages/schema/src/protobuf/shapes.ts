@@ -1,4 +1,4 @@
-/** The shapes that protobuf-es gives to values, and the check that a value has its shape. */
+/** Checks that a JavaScript value has the structure and types that protobuf-es expects for a message. */
 import { isUint8Array } from 'node:util/types';
 import { ScalarType } from '@bufbuild/protobuf';
 import type { DescField, DescMessage } from '@bufbuild/protobuf';

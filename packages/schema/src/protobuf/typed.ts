@@ -71,8 +71,8 @@ function typed(
     if (finding !== undefined) throw new PayloadError(finding);
     return bytes;
   };
-  // Drop unknown fields, or a newer writer's value could not be sent again. Schemas with extensions
-  // keep them, because extensions are stored as unknown fields.
+  // Drop fields that our schema does not know, because producing a value that has them would fail.
+  // Keep them if the schema has extensions, which protobuf-es stores as unknown fields.
   const readUnknownFields = [...layouts.values()].some(
     ({ name, extensionRanges }) =>
       extensionRanges.length > 0 && !name.startsWith('google.protobuf.'),
@@ -100,7 +100,8 @@ function typed(
       return (payload) => {
         if (writer === undefined) fail('', 'the data names no schema');
         const { bytes, message } = located(payload, names);
-        // Validate data without indexes strictly, because it could be another message type.
+        // A payload from KafkaJS does not name its message type. Validate it strictly, to be sure
+        // that it is the schema's first message.
         const finding =
           message !== payload.message && checkPayload(layoutsAt(message)[0], bytes, 'writer');
         if (finding) throw new PayloadError(finding);

@@ -1,4 +1,4 @@
-/** Generates the types that protobuf-es would, but the code needs only the SDK. */
+/** Generates TypeScript types like those of protobuf-es. The generated code imports only Relevo's SDK. */
 import type { DescEnum, DescField, DescMessage, DescOneof } from '@bufbuild/protobuf';
 import { scalarTypeScriptType } from '@bufbuild/protobuf/codegenv2';
 import { SchemaError } from '../schema.ts';

@@ -1,4 +1,4 @@
-/** Reads and writes the fields of one message. JSON and options are both built on this. */
+/** Reads and writes a message's fields in Protobuf's binary format, for JSON conversion and for schema options. */
 import { Buffer } from 'node:buffer';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import type { BinaryWriter } from '@bufbuild/protobuf/wire';
@@ -67,7 +67,7 @@ export function readFields(
   }
   for (const [field, values] of found) {
     if (values.length === 1 || isList(field)) continue;
-    // The last value of a scalar wins, and the parts of a message are merged.
+    // If a non-repeated field occurs twice, Protobuf keeps the last scalar, but merges messages.
     const merged = field.message && Buffer.concat(values.map(bytesOf));
     spend((merged?.length ?? 0) / COPIED_BYTES_PER_STEP);
     found.set(field, merged ? [merged] : values.slice(-1));

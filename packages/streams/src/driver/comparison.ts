@@ -13,7 +13,7 @@ export class Comparison {
   readonly #hasSameClock: boolean;
   /** How many records of each topic's list have already been compared. */
   readonly #compared = new Map<readonly LoggedRecord[], number>();
-  /** By store: the entries on which both runs have agreed. */
+  /** The contents of each state store at the last comparison, when both test runs still matched. */
   readonly #agreed = new Map<string, Map<string, string>>();
 
   /** Timestamps are compared only with `hasSameClock`, because some outputs are stamped with the current time. */
@@ -40,7 +40,7 @@ export class Comparison {
       throw new Error(`topic "${topic}" got ${shown(extra)} in place of ${shown(missing)}`);
   }
 
-  /** The runs commit at different moments, so only the last change of each entry counts. */
+  /** Compares a state store between two test runs. Only final values count, as the runs commit at different times. */
   #compareStore(store: string, layout: StoreLayout): void {
     const changelog = this.#clean.plan.graph.internalTopic(store, 'changelog');
     const expected = lastValues(this.#newRecords(this.#clean, changelog));

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 export interface FaultCounts {
   /** The work since the last commit is lost. */
   crashesBeforeCommit: number;
-  /** The transaction is committed, but the local stores lack it. */
+  /** The number of crashes after a transaction committed, but before the local state stores were updated. */
   crashesAfterCommit: number;
   /** The task goes to another instance, whose local stores are out of date. */
   rebalances: number;
@@ -19,7 +19,7 @@ const FAULTS: readonly Fault[] = [
   'lostStateDirectories',
 ];
 
-/** The choices of a run with faults. The same seed gives the same ones. */
+/** Randomly picks the crashes and rebalances to inject into a test. The same seed gives the same faults. */
 export class Faults {
   readonly counts: FaultCounts = {
     crashesBeforeCommit: 0,
@@ -49,7 +49,7 @@ export class Faults {
     );
   }
 
-  /** Picks a checkpoint's fault. Faults start frequent, for short tests, and get rarer, as each costs a restore. */
+  /** Picks the fault to inject at a commit, if any. Faults get rarer over time, to keep long tests fast. */
   next(): Fault | undefined {
     const fault =
       FAULTS[this.isOpening ? this.#total : this.below(FAULTS.length + 1 + (this.#total >> 2))];

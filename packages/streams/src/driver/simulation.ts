@@ -1,6 +1,6 @@
 /**
- * Runs the real tasks on topics in memory. They take turns in a fixed order, and each turn reads all that was there when it
- * began. Faults only repeat parts of a turn, so with and without them, a correct topology writes the same records.
+ * Runs an application's real tasks on in-memory topics, in a fixed order. After an injected fault,
+ * a task redoes its lost work before the next task runs, so faults must not change the output.
  */
 import { assert } from '@relevo/base/assert';
 import { deferred } from '@relevo/client/internal';
@@ -40,7 +40,7 @@ const ROUNDS_MAX = 10_000;
 const UNEVEN_TURNS = 8;
 const WRITTEN_MAX = 2_000_000;
 const BYTES_MAX = 4 * 1024 * 1024;
-/** The limits when faults are injected. They are small, to force commits even between timers that fire together. */
+/** Buffer limits for runs with injected faults. They are tiny, so that tasks commit, and can crash, very often. */
 const FAULTY = { bytesMax: 4_096, keysInMemoryMax: 64, recordsMax: 20 };
 
 export class Simulation implements TaskHost, StoreHost {
@@ -269,7 +269,7 @@ export class Simulation implements TaskHost, StoreHost {
   }
 }
 
-/** Sorts the stages upstream first. One that ran too early would take its empty input for being caught up. */
+/** Sorts sub-topologies upstream first, so that none runs before its input is written and thinks it has caught up. */
 function writersFirst(plan: Plan): (readonly [number, Stage])[] {
   const depthOf = (stage: Stage): number => {
     const found = new Set([stage]);

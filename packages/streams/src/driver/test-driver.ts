@@ -171,7 +171,7 @@ export class TestDriver {
   }
 
   read<Value>(topic: Topic<unknown, Value>): TestOutput<Value>[];
-  /** The records since the last call. Without a serializer, a value is parsed if it is JSON, and else text. */
+  /** Returns the records written to `topic` since the last call. By default, values are parsed as JSON, or are text. */
   read<Value = unknown>(
     topic: string,
     options?: { readonly value?: Pick<Serializer<never, Value | null>, 'deserialize'> },

@@ -115,7 +115,7 @@ export class AssignedTask {
     for (const { offset } of progress) this.#committed.set(offset.topic, offset.offset);
   }
 
-  /** Returns the lag from the committed offsets, because a record that was read may never be finished. */
+  /** Returns each input partition's lag. Records that were read but are not committed yet count as lag. */
   lag(): StreamsMetrics['lag'] {
     return this.sources.flatMap(({ topic, partition, position, lag, blocked = 0, isOpen }) => {
       if (!isOpen || position === undefined || lag === undefined) return [];
@@ -140,7 +140,8 @@ export class AssignedTask {
     await continuity.checkTopics(this.stage, read, signal);
     const problem = await continuity.offsetProblem(this.sources, signal);
     if (problem === undefined) return;
-    // Confirm ownership first: this process may have been paused while a new owner began to read.
+    // Throw only once we know that we still own the partitions. If this process was paused, the
+    // mismatch may just come from their new owner's commits.
     await this.#until(() => member.mayRead());
     throw mistake(problem);
   }

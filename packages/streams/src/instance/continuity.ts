@@ -1,16 +1,14 @@
 /**
- * Checks that a task's offsets still match its state stores: the topics are the same, and the
- * application has committed the offsets itself.
+ * Checks that a task's committed offsets still match its state stores.
  *
- * Its own offsets have metadata, and those that a tool has set have none. Without metadata, a
- * partition is either new, or its offset was reset, so that records would count twice or not at
- * all. To tell which, each task's first transaction writes the names of its partitions that feed a
- * store to the compacted topic `ID.streams-inputs`.
+ * After an offset reset, stores would count records twice or miss some. A reset offset has no
+ * metadata, but neither has a new partition. To tell them apart, tasks list the partitions that
+ * they have read in the compacted topic `ID.streams-inputs`.
  *
- * A store also misses records while a version of the application without that store runs. So an
- * offset's metadata lists the stores of the version that processed the last event, unless that is
- * the first version. An unlisted store is either new or has missed records. To tell which, a task
- * writes `PARTITION STORE` to the same topic when it first feeds an added store.
+ * A store also misses records while a version of the application without it runs. So each offset's
+ * metadata names the stores of the version that processed the last event (except for the first
+ * version). A store that is not named there is either new or has missed records. To tell which, a
+ * task writes `PARTITION STORE` to the same topic when it first feeds a newly added store.
  */
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
@@ -32,7 +30,7 @@ export class Continuity {
   /** The names of the stores that each topic feeds. */
   readonly #fedStores = new Map<string, readonly string[]>();
   readonly #firstStores: readonly string[];
-  /** This version's stores, as an offset's metadata lists them. */
+  /** The hashed names of this topology's state stores, joined by commas. They go into each offset's metadata. */
   readonly #storeList: string | undefined;
 
   constructor(relevo: Relevo, { plan, topics, topology }: Deployment) {
@@ -73,7 +71,7 @@ export class Continuity {
         throw mistake(`"${topic}" was moved or restored while this instance ran; restart it`);
   }
 
-  /** Returns an error message if the offsets do not match the stores. Check afterwards that we still own `sources`. */
+  /** Returns an error message if the committed offsets were reset, or if a state store has missed records. */
   async offsetProblem(
     sources: readonly OwnedPartition[],
     signal: AbortSignal,
@@ -120,7 +118,7 @@ export class Continuity {
     return `${what}. To go on at offset ${to}, set onExpired: 'skip'. Or compute everything anew: relevo streams reset ${this.#id}`;
   }
 
-  /** Records the partitions that feed a store in the `streams-inputs` topic, with the task's first checkpoint. */
+  /** Notes in an internal topic that we have read these partitions, so that a later offset reset can be detected. */
   markAsRead(sources: readonly OwnedPartition[], task: TaskState): void {
     for (const { topic, partition } of sources)
       if (this.#fedStores.has(topic)) this.#mark(partitionName(topic, partition), task);
@@ -132,7 +130,7 @@ export class Continuity {
       this.#mark(`${partitionName(source.topic, source.partition)} ${store}`, task);
   }
 
-  /** Adds the list of stores to an input's metadata. */
+  /** Adds to an offset's metadata which state stores existed when the partition's last event was processed. */
   withStores(metadata: string, source: OwnedPartition, hasTaken: boolean): string {
     const stores = hasTaken ? this.#storeList : storeListOf(source);
     return stores === undefined ? metadata : JSON.stringify({ ...parseMetadata(metadata), stores });

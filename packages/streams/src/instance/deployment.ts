@@ -48,7 +48,8 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   );
   const next = { ...described, internalTopics, topicIds, timelines };
   const topology = successor(previous ?? next, next);
-  // Do not overwrite a newer stored topology yet. `takeOver` does if this instance gets partitions.
+  // If a newer version of the application has stored its topology, leave it for now. `takeOver`
+  // replaces it once this instance is assigned partitions.
   const isOlder = (topology.epoch ?? 0) < (previous?.epoch ?? 0);
   if (!isOlder && JSON.stringify(topology) !== JSON.stringify(previous))
     await store(relevo, graph, topology);
@@ -148,7 +149,7 @@ async function problemsOf(
   relevo: Relevo,
 ): Promise<string[]> {
   const next = plan.describe();
-  // A rollback to an earlier topology is allowed here. `Continuity` checks it for missed records.
+  // Skip the compatibility check when rolling back to a topology that has run before.
   const isKnown = knownVersion(stored, next) !== undefined;
   const problems = isKnown ? [] : conflicts(stored, next, plan.graph.settings.retired);
   // If internal topics are missing, list again: another instance may have just created them.

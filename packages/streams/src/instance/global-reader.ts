@@ -20,7 +20,7 @@ export class GlobalReader {
   readonly store: GlobalStore;
   readonly #deps: ReaderDeps;
   readonly #consumer: Consumer;
-  /** Resolves when the store has applied the batch that the consumer's position already includes. */
+  /** Resolves when the batch that was consumed last has been applied to the global table. */
   #applying: Promise<void> | undefined;
 
   constructor(source: GlobalSource, deps: ReaderDeps) {

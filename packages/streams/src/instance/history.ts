@@ -11,7 +11,7 @@ import { inputTopicsOf } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
 import type { Plan } from '../topology/plan.ts';
 
-/** Reports topics that were inconsistently failed over or restored, and those in `bound` that were recreated. */
+/** Returns error messages if the application's topics were recreated, or failed over or restored inconsistently. */
 export function historyProblems(
   { topologyTopic, settings }: Graph,
   { topicIds = [], timelines = [], internalTopics }: StoredTopology,
@@ -30,7 +30,7 @@ export function historyProblems(
   if (replaced.length > 0)
     return replaced.map(({ topic }) => `"${topic}" was deleted and created again: use another id`);
   const moved = topics.find(({ topic, forks }) => internalTopics.includes(topic) && forks?.length);
-  // If only input topics were failed over, the consumer detects lost records by the leader epoch.
+  // No check is needed if no internal topic was failed over or restored, or if the user accepts it.
   if (moved === undefined || moved.timeline.id === settings.acceptFork) return [];
   const unfit = topics.filter(({ topic, forks = [] }) =>
     forks.length === 0
@@ -54,9 +54,9 @@ export async function leftBehindProblems(plan: Plan, admin: Admin): Promise<stri
   const group = await admin.describeGroup(id).catch((error: unknown) => {
     if (!(error instanceof RelevoError) || error.code !== 'GROUP_ID_NOT_FOUND') throw error;
   });
-  // An application commits a JSON object with each offset, which tools and Kafka Streams do not.
+  // Offsets without our JSON metadata were set by a tool or Kafka Streams, so no state is missing.
   if (!group?.partitions.some(({ metadata }) => metadata?.startsWith('{'))) return [];
-  // Another instance may have started a moment ago.
+  // Look for the topology topic again, because another instance may just have created it.
   if ((await admin.listTopics()).some(({ topic }) => topic === plan.graph.topologyTopic)) return [];
   return [
     `its offsets were mirrored or restored without its state: also bring the topics whose names begin with "${id}."`,

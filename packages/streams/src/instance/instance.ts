@@ -1,6 +1,6 @@
 /**
- * One running instance of an application. Its tasks take turns on the event loop. Their checkpoints are committed in one
- * transaction, while they already work on the next one; then the local stores are written.
+ * One running instance of an application. Its tasks take turns on the event loop. Their results are
+ * committed in one shared transaction while processing continues, and then written to local stores.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from '@relevo/base/assert';
@@ -350,8 +350,8 @@ export class Instance implements TaskHost, StoreHost {
       this.#gapEnds.set(name, to);
       return;
     }
-    // Fail only if we still own the partition. This process may have been paused while a new owner
-    // read those records, and `mayRead` then drops its partitions.
+    // Fail only if we still own the partition. If this process was paused, a new owner may have
+    // processed the missing records before they were deleted.
     if (this.#member.mayRead() || this.#member.topicIdOf(gap) !== undefined)
       this.#fail(mistake(problem));
   }

@@ -62,8 +62,8 @@ export class Restorer {
     assert(end !== undefined, 'the partition that was asked for has an end');
     const until = end.offset;
     let position = store.position();
-    // An old local store may have missed tombstones that compaction has dropped. The `+ 1` skips
-    // the transaction marker that ends every changelog.
+    // A store that has been behind for long may miss tombstones that compaction has since removed.
+    // Being one offset behind does not count, as a changelog's last offset is a transaction marker.
     const mayMissDeletions = ({ offset, currentMs }: ChangelogPosition): boolean =>
       offset + 1 < until && startedMs - currentMs > this.#topic(topic).tombstoneRetentionMs / 2;
     if (position === undefined || position.offset > until || mayMissDeletions(position)) {
@@ -118,7 +118,7 @@ export class Restorer {
         bytes = 0;
       }
     }
-    // The loop also ends when the client is closed.
+    // If the loop ended before the changelog's end offset, the client must have been closed.
     if (consumer.position(restore) !== until)
       throw new RelevoError('CLOSED', 'the client is closed');
     return changes;

@@ -1,4 +1,4 @@
-/** Notices when commits or event time stand still, which nothing else would show. */
+/** Logs warnings when an instance stops committing, or when its event time stops advancing. */
 import { partitionName } from '@relevo/base/ids';
 import { partitionTimes } from '@relevo/domain/stream-times';
 import type { StoredStore } from '@relevo/domain/stream-topology';

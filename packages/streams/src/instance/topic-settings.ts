@@ -9,7 +9,7 @@ import type { Plan } from '../topology/plan.ts';
 export interface DeployedTopic extends TopicLimits {
   readonly topicId: string;
   readonly timelineId: string;
-  /** A short prefix for local store keys. It changes at a failover or restore, which may invalidate local state. */
+  /** Identifies the topic in local stores. It changes at a failover or restore, so that old state is not reused. */
   readonly id: string;
   readonly partitions: number;
   readonly tombstoneRetentionMs: number;
@@ -19,12 +19,12 @@ export interface DeployedTopic extends TopicLimits {
 }
 
 const COMPACT = { 'cleanup.policy': 'compact' };
-/** Small segments, because the newest one is neither compacted nor deleted. */
+/** Internal topics get small segments, because a partition's active segment is neither compacted nor deleted. */
 const INTERNAL = { 'segment.bytes': 64 * 1024 * 1024, 'max.message.bytes': BATCH_BYTES_MAX };
 const CONFIGS = {
   bookkeeping: COMPACT,
   changelog: { ...INTERNAL, ...COMPACT },
-  // Repartition topics need no retention, because their readers delete what they have committed.
+  // Retention is unlimited, because the application itself deletes the records it has processed.
   repartition: {
     ...INTERNAL,
     'cleanup.policy': 'delete',

@@ -1,4 +1,4 @@
-/** What an instance does from time to time. Failures are harmless: the next round tries again. */
+/** An instance's periodic jobs: advancing the time of idle partitions, and purging repartition topics. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { Admin } from '@relevo/client';
@@ -22,10 +22,10 @@ const OUTAGE_MS = 3_000;
 const PURGE_INTERVAL_MS = 30_000;
 
 /**
- * Periodically advances the event time of idle partitions, following that of the other partitions.
- * Their times are read first, and only then is the idle partition confirmed to have no new records,
- * so time never passes an unread record. After an outage, the idle timeout restarts, because
- * producers may still have records to send.
+ * Periodically advances the event time of idle partitions, to keep up with the active ones. It
+ * reads the active partitions' times before it checks that the idle one has no new records, so
+ * event time never passes an unread record. After a cluster outage, the idle timeout starts over,
+ * because producers may still have buffered records.
  */
 export function watchQuietPartitions(deps: UpkeepDeps): void {
   const { plan, admin, member, signal } = deps;

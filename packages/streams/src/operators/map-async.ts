@@ -82,7 +82,8 @@ async function callOnce(
     controller.abort(reason);
   };
   const stopListening = onAbort(taskEnded, () => abort(taskEnded.reason));
-  // Abort in an immediate, after I/O: a blocked event loop may have left the response unread.
+  // At the timeout, let pending I/O run before aborting (`setImmediate`). If the event loop was
+  // blocked, the response that the user's function waits for may already have arrived.
   let expiry: NodeJS.Immediate | undefined;
   const timer =
     timeoutMs &&

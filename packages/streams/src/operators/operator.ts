@@ -13,7 +13,7 @@ export interface Event<Key = string | null> extends RecordInfo<Key> {
   readonly value: unknown;
   /** The event time of the input partition when the event was read. It decides whether the event is late. */
   readonly partitionTimeMs: number;
-  /** The input record that the event comes from, if this task has read it. */
+  /** The input record behind this event, for dead letters. Undefined after a repartition, aggregation or timer. */
   readonly origin: Omit<DeadLetter, 'error'> | undefined;
   /** The transforms that the input topic's schemas applied to the key and value of the original record. */
   readonly read?: Readings | undefined;
@@ -41,21 +41,21 @@ export interface OperatorContext {
   readonly closedWindows: Timers;
   /** All partitions that feed this step have reached this time. */
   readonly watermarkMs: number;
-  /** Whether the step's events may come from several partitions or branches, in an order that varies by run. */
+  /** Whether this operator gets events from several partitions or branches, so their order is not deterministic. */
   readonly isInterleaved: boolean;
   readonly task: TaskContext;
   emit(event: Event): void;
   /** Emits the event only to the following step with this index. */
   emitTo(index: number, event: Event): void;
   emitWatermark(timeMs: number): void;
-  /** The current row of the input table. */
+  /** Returns the current row for `key` in an input table. `side` is that input's index: 0 for left, 1 for right. */
   lookUp(side: number, key: string): unknown;
   /** Whether the event has a key. One without a key is counted in `recordsWithoutKey`. */
   hasKey(event: Event): event is Event<string>;
   late(event: Event): void;
   unmatched(): void;
   warn(event: string, why: string): void;
-  /** For an error that `failed` has already handled: stops the task if `onError` says so, but writes no dead letter. */
+  /** Applies `onError` to an error that was already reported once, without writing a second dead letter. */
   failedAgain(event: Event, error: unknown): void;
   /** Applies `onError` to an event that has failed. */
   failed(event: Event, error: unknown): void;
@@ -73,7 +73,7 @@ export interface TaskContext {
   readonly signal: AbortSignal;
   readonly spans: Spans | undefined;
   globalRow(table: string, key: string): unknown;
-  /** Throws if the topic would refuse the record. */
+  /** Queues an output record for the next commit. Throws if it breaks a limit of the topic, such as its size. */
   write(
     topic: string,
     key: Field,
@@ -106,15 +106,15 @@ export interface WindowLayout {
   /** The session gap, or 0 for other windows. A record this close to a session belongs to it. */
   readonly gapMs: number;
   overlaps(window: Windowed<unknown>, period: Period): boolean;
-  /** Returns at least the key's windows that overlap the period, or undefined if a scan is cheaper. */
+  /** Looks up a key's windows in the period, and maybe a few more. Undefined tells the caller to scan the store. */
   find(
     read: (entry: string) => unknown,
     key: string,
     period: Period,
   ): Windowed<unknown>[] | undefined;
-  /** The store's key ranges to scan. Open windows come first, so that one that closes during the scan is found. */
+  /** The key ranges to scan: open windows and then closed ones, so that a window closing meanwhile is not missed. */
   ranges(period: Period): readonly KeyRange[];
-  /** Whether the entry may differ between two runs that give the same results. */
+  /** Whether the test driver should ignore this store entry when comparing runs, as it depends on timing. */
   isIncidental?(entry: string): boolean;
   windowsIn(entry: string, value: unknown): Windowed<unknown>[];
 }
@@ -147,7 +147,7 @@ export function remade(event: Event, value: unknown): Event {
   return next.read ? { ...next, read: { ...next.read, isRemade: true } } : next;
 }
 
-/** An event that stands for no single input record. */
+/** Creates an event without headers or an input record, such as the result of a window or a timer. */
 export const result = (
   key: string | null,
   value: unknown,

@@ -2,9 +2,9 @@
  * The `process` step. A key's state is stored under `:KEY`. What a handler emits or changes takes
  * effect only if it returns without throwing.
  *
- * A timer's stored value is normally 0. With `lateness: 'plain'`, a timer that is set in the past
- * stores the input partition's event time instead. That decides whether its outputs are late,
- * because the watermark at which it fires varies between runs.
+ * With `lateness: 'plain'`, a timer that is set in the past remembers the input partition's event
+ * time at that moment. Later windows use that time to decide whether the timer's outputs are late.
+ * The watermark would not do, because it varies between runs.
  */
 import { invalid } from '@relevo/client/internal';
 import type { KeyedProcessor, KeyedStep } from '../api.ts';
@@ -18,7 +18,7 @@ import type { CreateOperator, Event, RowLayout } from './operator.ts';
 export type AnyProcessor = KeyedProcessor<unknown, string, unknown, unknown>;
 type Step = KeyedStep<string, unknown, unknown>;
 
-/** The most overdue timers to fire before one record. They share a transaction, and each may set another. */
+/** Limits how many overdue timers fire before one record, since each could set another timer without end. */
 const OVERDUE_MAX = 10_000;
 
 export const processLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix: ':', codec });
@@ -102,9 +102,9 @@ export const process =
             fired < OVERDUE_MAX ? passedMs : NO_TIME,
           );
           if (overdueMs === undefined) return;
-          // The handler tried to clear a timer that is due by this partition's time. Fire it and
-          // retry, so that the result does not depend on whether other partitions held the
-          // watermark back.
+          // The handler cleared a timer that would have fired already, had slower partitions not
+          // held the watermark back. To keep results deterministic, fire the timer now and then run
+          // the handler again.
           const entry = timerKey(overdueMs, event.key);
           const setAtMs = store.get(entry);
           store.set(entry, undefined);

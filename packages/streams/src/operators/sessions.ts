@@ -1,14 +1,14 @@
 /**
  * Session windows. The store entry `:KEY` lists a key's open sessions in time order. Each has a
- * timer to close it. If the session has grown when that fires, a new timer is set.
+ * timer to close it. If the session has grown when its timer fires, a new timer is set.
  *
  * With a retention, a key's closed sessions form a linked list. Each is stored under its end time
- * plus 1 ms, and the entry `=KEY` has that time for the latest one.
+ * plus 1 ms, and the entry `=KEY` points to the latest one.
  *
- * With `lateness: 'plain'`, results must not depend on how far other partitions have been read. So
- * if several partitions feed the step, a record's own timestamp decides whether it is late, even
- * inside an open session. A record that is on time can extend a session that ended one gap earlier,
- * so sessions stay open one gap longer.
+ * With `lateness: 'plain'`, results must not depend on the order in which partitions are read. So
+ * if several partitions feed the step, an old record is late even if it falls in an open session.
+ * Sessions then stay open for one extra gap, because a record that is just on time can extend a
+ * session that ended one gap before it.
  */
 import type { Windowed } from '../api.ts';
 import { unpack } from '../codec.ts';
@@ -101,7 +101,7 @@ export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowL
     { after: '9', before: ';' },
     { after: closedKey(fromMs, ''), before: closedKey(Number.MAX_SAFE_INTEGER, '') },
   ],
-  // Timers vary between runs: the first record to arrive sets one, and it moves when it fires.
+  // The test driver must not compare timers, whose times depend on the order of the records.
   isIncidental: (entry) => entry.startsWith(TIMER_PREFIX),
   windowsIn: (entry, value) =>
     entry.startsWith(CLOSED_PREFIX)
@@ -120,7 +120,8 @@ function retain(
   // Skip a session older than the last closed one, which can happen after `grace` was raised.
   // Adding it could create a cycle in the linked list of closed sessions.
   if (timeMs <= latestMs) return;
-  // Never link to an expired session, whether or not it is deleted yet, so that all runs agree.
+  // Link to the key's previous session only if it is within the retention. An expired one may or
+  // may not be deleted yet, and the stored value must not depend on that.
   const previousMs = latestMs > timeMs - retentionMs ? latestMs : 0;
   closedWindows.set(closedKey(timeMs, key), { session, previousMs } satisfies Closed);
   store.set(`=${key}`, timeMs);

@@ -34,7 +34,7 @@ export function sink(topic: string, options: AnySinkOptions): CreateOperator {
   };
 }
 
-/** Writes to a defined topic. Schemas are registered at the commit, so `onError` does not cover a failure of that. */
+/** Writes to a topic from `defineTopic`. A failure to register its schemas fails the commit, bypassing `onError`. */
 export const typedSink =
   (
     topic: Topic,

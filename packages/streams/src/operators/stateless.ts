@@ -48,7 +48,7 @@ export const keyBy =
     },
   });
 
-/** Routes each event by the first test that it passes. One step follows for each test, and one for the rest. */
+/** Sends each event to the branch of the first predicate that it matches, or to an extra last branch if none does. */
 export const branch =
   (tests: readonly EventHandler[]): CreateOperator =>
   (context) => ({

@@ -1,6 +1,6 @@
 /**
- * A table emits each change of a row, with null for a deletion, and looks rows up. Only the first table of a chain has a
- * store, with the rows under their keys; the others compute their rows from it.
+ * The table operators. Each emits its row changes, with null for a deletion, and supports lookups
+ * by key. A filtered, mapped or joined table has no store, and computes its rows from its inputs.
  */
 import { pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
@@ -53,7 +53,7 @@ export const mappedTable =
     };
   };
 
-/** `isSelfJoin`: both sides come from one store, so they can lose their rows at the same time. */
+/** Joins two tables by key. `isSelfJoin` says that both are derived from the same state store. */
 export const joinedTables =
   (kind: JoinKind, join: Combine, isSelfJoin: boolean): CreateOperator =>
   (context) => {
@@ -108,7 +108,7 @@ export const globalJoin =
     },
   });
 
-/** Calls `rowOf` for a lookup. If it throws, the row counts as absent; the error was reported when it changed. */
+/** Computes a derived table's row for a lookup. If the user's function throws, the row is treated as missing. */
 function unlessFailed<First>(
   context: OperatorContext,
   key: string,

@@ -11,7 +11,7 @@ import type { Aggregation } from './aggregation.ts';
 import { result, timeOf } from './operator.ts';
 import type { CreateOperator, WindowLayout } from './operator.ts';
 
-/** A query for one key tries each possible window, up to this many. */
+/** A query for one key looks up each window in its time range. With more windows than this, it scans the store. */
 const LOOKUPS_MAX = 10_000;
 
 export const timeWindows =

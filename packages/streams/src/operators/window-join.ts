@@ -1,13 +1,13 @@
 /**
- * Joins two streams. Time is cut into buckets as wide as the window, so a record finds its partners in two of them, without
- * a scan of the store. SIDE is 0 for left and 1 for right.
+ * Joins two streams. Records are stored in time buckets as wide as the join window, so all matches
+ * of a record are in two buckets. The store has these entries, where SIDE is 0 (left) or 1 (right):
  *
  *   SIDE INDEX : BUCKET : KEY    a record
- *   timer `b` KEY                how many records each side has in the bucket; it fires when no partner can come any more
- *   timer SIDE INDEX : KEY       this record has no partner yet; it fires when its window closes
+ *   timer `b` KEY                a bucket's record counts; fires when the bucket can be deleted
+ *   timer SIDE INDEX : KEY       a record without a match so far; fires when its window closes
  *
- * A partner counts against "no match" only if it came before the window closed, by the time of the partner's partition.
- * So the results do not depend on which side is read first.
+ * A record still counts as unmatched if its match was late by the event time of that match's own
+ * partition. So the results do not depend on which side is read first.
  */
 import { assert } from '@relevo/base/assert';
 import { pack, unpack } from '../codec.ts';
@@ -20,7 +20,7 @@ import type { Event, Operator, OperatorContext } from './operator.ts';
 import { keepsUnmatched } from './tables.ts';
 import type { JoinKind } from './tables.ts';
 
-/** A record in the join's store. In an inner join, `isUnmatched` marks it for the `recordsUnmatched` metric. */
+/** A record in the join's store. `isUnmatched` says that it has no join partner yet, and only serves a metric. */
 type Stored = readonly [
   timestamp: number,
   partitionTimeMs: number,
@@ -173,7 +173,7 @@ export class WindowJoin implements Operator {
     return record;
   }
 
-  /** How much later than a record of this side its partner may be. */
+  /** How many ms after a record of this side (0 is left, 1 is right) a matching record may be timestamped. */
   #reachMs(side: number): number {
     return side === 0 ? this.#window.afterMs : this.#window.beforeMs;
   }

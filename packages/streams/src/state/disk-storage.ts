@@ -65,8 +65,8 @@ async function openFirstFree(directory: string, deps: DiskDeps): Promise<Classic
     try {
       const why = await findDamage(location, deps);
       if (why !== undefined) {
-        // A database that another instance is writing can look damaged, but its lock protects it
-        // here.
+        // A database that another instance is writing can look damaged. This call is still safe,
+        // because `destroy` fails while that instance holds LevelDB's lock.
         await LevelDb.destroy(location);
         deps.logger.warn('the local state is damaged, rebuilding it from the changelogs', {
           location,

@@ -37,7 +37,7 @@ export interface GlobalStoreDeps {
 type RowRecord = RecordBytes & Omit<RecordInfo, 'key'> & { readonly partition: number };
 
 interface Row {
-  /** The encoded row. Undefined marks a deletion, kept because another partition may bring an older version. */
+  /** The encoded row, or undefined if deleted. Deletions are kept while loading, to override older records. */
   readonly text: string | undefined;
   readonly partition: number;
   readonly timestamp: number;
@@ -96,7 +96,8 @@ export class GlobalStore implements ReadableStore {
   #set(key: string, value: unknown, { partition, timestamp }: RowRecord): void {
     const old = this.#rows.get(key);
     if (old === undefined) checkKeyOrder(this.#deps.settings, key);
-    // A key moves when partitions are added. Instances must agree on its row, whichever partition they read first.
+    // After partitions were added, a key can have records in two of them. The higher timestamp
+    // wins, so that all instances get the same row, whichever partition they read first.
     const isOutdated =
       old !== undefined &&
       old.partition !== partition &&

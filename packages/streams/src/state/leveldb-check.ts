@@ -50,7 +50,7 @@ export async function findDamage(folder: string, deps: CheckDeps): Promise<strin
         if (sequence !== (next ?? sequence)) throw new Error('earlier writes are missing');
         next = sequence + batch.readUInt32LE(8);
       }
-      // If the first log is empty, later ones must be too. No sequence number matches -1.
+      // If the first log was empty, expect sequence -1, so any entry in a later log is an error.
       next ??= -1;
     }
     for (const number of tables) await checkTable(await read(fileName(number, 'ldb')), deps);
@@ -79,14 +79,14 @@ function* logRecords(log: Buffer, deps: CheckDeps): Generator<Buffer> {
   }
 }
 
-/** Replays the manifest to find the live files. A truncated manifest shows by naming files that are gone. */
+/** Replays the edits in LevelDB's MANIFEST file, to find the log and table files that are in use. */
 function liveFiles(edits: Iterable<Buffer>): { firstLog: number; tables: Set<number> } {
   const tables = new Set<number>();
   let firstLog = 0;
   for (const edit of edits) {
     for (const reader = new ByteReader(edit); reader.remaining > 0;) {
       const tag = varint(reader);
-      // Each field begins with a number: its value, its length or a level.
+      // A varint follows every tag. Depending on the tag, it is a value, a length or a level.
       const first = varint(reader);
       if (tag === EDIT.log) firstLog = first;
       else if (tag === EDIT.comparator) reader.skip(first);

@@ -7,7 +7,7 @@ export interface Change {
 }
 
 export interface ChangelogPosition {
-  /** The local store has all changes below this changelog offset, and perhaps more. */
+  /** The changelog offset at which restoring resumes. The local store has applied all records below it. */
   readonly offset: number;
   /** The local store has applied all deletions from before this time, in ms since 1970. */
   readonly currentMs: number;
@@ -36,7 +36,7 @@ export type ReadableStore = Pick<LocalStore, 'get' | 'keys' | 'keysInMemoryMax'>
 export interface Storage {
   /** Identifies this storage for as long as its stores exist. */
   readonly id: string;
-  /** Opens the store of a changelog partition. `changelogId` differs for each timeline of a topic. */
+  /** Opens the store of a changelog partition. `changelogId` changes if the topic is failed over or restored. */
   open(changelogId: string, partition: number): LocalStore;
   /** Tells the storage that the partition has moved to another instance. */
   release(changelogId: string, partition: number): void;

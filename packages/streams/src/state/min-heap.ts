@@ -36,7 +36,7 @@ export class MinHeap {
     items[at] = item;
   }
 
-  /** Keeps the `count` least items, and returns the last of them. A sorted array is a heap. */
+  /** Keeps only the `count` smallest items, and returns the largest of those. Sorting keeps the heap valid. */
   truncate(count: number): string | undefined {
     this.#items.sort().splice(count);
     return this.#items.at(-1);

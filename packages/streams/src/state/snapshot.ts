@@ -4,7 +4,7 @@
  */
 import { readingOf } from '@relevo/client/internal';
 
-/** The size of the largest value that is copied. The limit also ends the copying of a cycle. */
+/** Values above this size are not copied. The limit also stops endless recursion on circular references. */
 const BYTES_MAX = 2048;
 const ITEM_BYTES = 16;
 
@@ -31,11 +31,11 @@ export class Snapshot {
   #copy(value: unknown): unknown {
     this.bytes += ITEM_BYTES + (typeof value === 'string' ? value.length : 0);
     if (this.bytes > BYTES_MAX) return undefined;
-    // JSON has no -0.
+    // Turn -0 into 0, as a round trip through JSON would.
     if (typeof value === 'number')
       return value === 0 ? 0 : Number.isFinite(value) ? value : undefined;
     if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
-    // Do not copy an object that a schema has transformed: its original JSON must be stored too.
+    // Give up on an object that a schema has transformed: a copy would lose its original JSON.
     if (typeof value !== 'object' || readingOf(value)?.keepsType) return undefined;
     if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
     return Object.getPrototypeOf(value) === Object.prototype

@@ -1,16 +1,16 @@
 /**
- * A step's state in one task. A read takes the first of three layers that has the key:
+ * One operator's state store in one task. A read tries three layers in this order:
  *
- *   used since the last checkpoint --seal--> being committed --applied--> the local store
+ *   entries used since the last checkpoint, entries being committed, the committed local store
  *
- * A key that changes many times between two checkpoints is written once, and not at all if it ends as it began.
+ * Each checkpoint writes only a key's final value, and only if that value has changed.
  */
 import { assert } from '@relevo/base/assert';
 import { decode, encode } from '../values.ts';
 import type { Change, LocalStore } from './local-store.ts';
 import { Snapshot } from './snapshot.ts';
 
-/** A cached value, or undefined if there is no entry. Numbers are immutable, so they need no copy. */
+/** A value in the store's cache: encoded text, a plain number, a deep copy, or undefined for a missing key. */
 type Encoded = string | number | Snapshot | undefined;
 
 interface Cell {
@@ -43,7 +43,7 @@ export class Store {
     this.#owner = owner;
   }
 
-  /** Returns a copy. The caller knows the type, because only its step writes here. */
+  /** Returns a copy of the key's value. The type `Value` is not checked. */
   get<Value = unknown>(key: string): Value | undefined {
     const { current } = this.#cell(key);
     if (typeof current === 'object') return current.value() as Value;

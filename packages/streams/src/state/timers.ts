@@ -64,7 +64,7 @@ export class Timers {
       this.#lowerHorizon();
   }
 
-  /** The key of the first timer at or before this time. It stays the first until it is deleted. */
+  /** Returns the store key of the earliest timer that is due at `timeMs`, without removing the timer. */
   next(timeMs: number): string | undefined {
     if (this.#isLoading) return undefined;
     for (let key = this.#heap.peek(); key !== undefined; key = this.#heap.peek()) {
@@ -79,7 +79,8 @@ export class Timers {
   async load(): Promise<void> {
     const { local } = this.#store;
     const after = this.#horizon;
-    // Let the heap accept all new timers from now on, so that none set during the read is missed.
+    // Normally the heap ignores timers beyond `#horizon`. Lift that limit before we read the store,
+    // so that a timer that is set during the read is not lost.
     this.#isLoading = true;
     this.#horizon = this.#end;
     for (const key of this.#store.recentKeys())

@@ -8,7 +8,7 @@ import { encodeAnnouncement } from './repartition-format.ts';
 import type { StepNode } from './step-node.ts';
 import type { TaskState } from './task-state.ts';
 
-/** The minimum time between announcements. Each task writes to each partition, which is too much for each commit. */
+/** The minimum time between a task's watermark records. They go to every partition, so they are expensive. */
 const INTERVAL_MS = 250;
 const RENEWAL_MS_MIN = 1_000;
 
@@ -29,7 +29,7 @@ export class Announcer {
   /** The task's inputs whose events reach the repartition topic. */
   readonly #inputs: readonly Input[];
   readonly #needsWatermark: boolean;
-  /** Whether a step with timers is upstream. Its results lag the inputs, so only the watermark shows progress. */
+  /** Whether an upstream operator has timers, and so can emit events that are older than the input read so far. */
   readonly #followsTimers: boolean;
   readonly #renewalMs: number;
   #last:
@@ -57,7 +57,7 @@ export class Announcer {
     this.#renewalMs = renewalIntervalMs(node.task, stage.partitions, reader.partitions);
   }
 
-  /** Writes the task's progress to each partition, if due. With `isLeaving`, it never claims to have caught up. */
+  /** Writes the task's watermark to all partitions, if due. `isLeaving` says that the task is being revoked. */
   announce(isLeaving: boolean): void {
     const { task, watermarkMs } = this.#node;
     const reachedMs =
@@ -73,7 +73,7 @@ export class Announcer {
     const wallMs = task.host.wallMs();
     if (this.#last?.isCaughtUp === isCaughtUp) {
       const intervalMs = task.host.isRealTime ? INTERVAL_MS : 0;
-      // The clock may have been set back.
+      // Use the absolute value, in case the system clock was set back.
       const elapsedMs = Math.abs(wallMs - this.#last.wallMs);
       if (elapsedMs < (message === this.#last.message ? this.#renewalMs : intervalMs)) return;
     }

@@ -12,7 +12,7 @@ export interface Input {
   readonly source: RecordSource;
   /** Whether this input updates a table that streams are joined with. */
   readonly isTable: boolean;
-  /** Whether an event has been handed to the steps. */
+  /** Whether the task has processed at least one event from this input. */
   readonly hasTaken: boolean;
   /** The time by which the event from `peek` is merged with those of other inputs. */
   readonly orderMs: number;
@@ -30,6 +30,6 @@ export interface Input {
   take(event: Event): void;
   /** Whether an event older than `timestamp` may still be on its way. Asked while `peek` has no event. */
   mayBring(timestamp: number): boolean;
-  /** Emits this input's watermark, once all events before `untilMs` are processed. `next` is its upcoming event. */
+  /** Emits this input's watermark. The caller has processed the events before `untilMs` from all inputs. */
   advanceTime(untilMs: number, next?: Event): void;
 }

@@ -1,10 +1,10 @@
 /**
- * Reads a few records ahead in a partition, to detect timestamps that are too high. In a backlog,
- * all timestamps are in the past, so only the records that follow can reveal an outlier.
+ * Reads a few records ahead in a partition, to detect timestamps that are wrongly high. Comparing
+ * with the wall clock does not work in a backlog, where even the wrong timestamps are in the past.
  *
- * If two records are out of order, either may be wrong. Event time follows the lower one, so that
- * no window closes early. For merging with other inputs, the majority of the next records decides,
- * so that one delayed record does not make those before it outliers.
+ * If two records are out of order, either may be wrong. Event time follows the lower timestamp, so
+ * that no window closes early. When inputs are merged by time, a record counts as an outlier only
+ * if most of the next records are older, because a single older one may just be delayed.
  */
 import { NO_TIME } from '../operators/operator.ts';
 
@@ -12,7 +12,7 @@ import { NO_TIME } from '../operators/operator.ts';
 export const AHEAD_RUN_MAX = 16;
 /** How many records are read ahead: the longest tolerated run of outliers, and enough records to outnumber it. */
 export const LOOK_AHEAD: number = 2 * AHEAD_RUN_MAX + 1;
-/** A timestamp is far ahead if it leads the next records by this much, plus FAR_FACTOR times the time they span. */
+/** The minimum lead over the following records at which a timestamp is an outlier by its distance alone. */
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
 
@@ -65,7 +65,7 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
     return leastMs;
   }
 
-  /** Whether the first record starts a run of too high timestamps, after which time resumes from `previousMs`. */
+  /** Whether the first record's timestamp is an outlier, like 900 in the sequence 10, 900, 901, 11, 12, 13. */
   beginsRun(previousMs: number, floorMs: number): boolean {
     const firstMs = this.first?.timeMs ?? NO_TIME;
     let run = 0;
@@ -82,10 +82,10 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
       } else if (lower === 0) run++;
       else hasReturned ||= FAR_FACTOR * (timeMs - firstMs) < firstMs - lastLowerMs;
     }
-    // Too few lower timestamps may follow to outnumber the high ones, so a very large jump counts
-    // too.
+    // High timestamps are normally outliers only if more low ones follow. After a very large jump,
+    // we do not require that majority.
     const isFar = firstMs - lastLowerMs > FAR_MS + FAR_FACTOR * (lastLowerMs - startMs);
-    // If time returns to the high value after a single low timestamp, the low one is the outlier.
+    // In a sequence like 900, 11, 901 (`hasReturned`), the single low timestamp is the outlier.
     return lower > run || (isFar && lower > (hasReturned ? 1 : 0));
   }
 }

@@ -3,9 +3,9 @@
  * 'lenient'`, it never passes the wall clock. With `'plain'`, every timestamp counts unless it is
  * far in the future, so that clock skew changes no result.
  *
- * A partition's delay is how far its event time was behind the wall clock at its last record. An
- * idle partition's time is the wall clock minus the least delay of the partitions that feed the
- * same steps. So it keeps advancing in real time, whether the records are live or years old.
+ * An idle partition's event time keeps advancing, at a distance behind the wall clock. The distance
+ * is the smallest "delay" among the partitions that feed the same operators, where a delay is the
+ * wall-clock time minus the event time at a partition's last record. So old data works too.
  */
 import { NO_TIME } from '../operators/operator.ts';
 import type { Settings } from '../options.ts';
@@ -40,7 +40,7 @@ export class PartitionClock {
   #lastMs: number;
   /** The timestamp used to order this partition's last record among those of the task's other inputs. */
   orderMs: number;
-  /** The highest timestamp not yet applied because slightly older records followed it. `reachEnd` applies it. */
+  /** The highest timestamp that has not advanced event time yet, because slightly older records came after it. */
   highestMs: number;
   /** How many records in a row were ahead of the wall clock. */
   #run: number;
@@ -58,8 +58,8 @@ export class PartitionClock {
       run = 0,
     }: Stored = parseMetadata(metadata);
     this.#isPlain = lateness === 'plain';
-    // A previous run with `lateness: 'lenient'` may have committed a time below its highest
-    // timestamp.
+    // In 'plain' mode, event time is the highest timestamp seen. The committed `time` can be lower
+    // than that if the application last ran in 'lenient' mode.
     this.timeMs = this.#isPlain ? Math.max(time, order, highest) : time;
     this.delayMs = delay ?? Infinity;
     this.lastReadMs = lastRead;
@@ -101,7 +101,7 @@ export class PartitionClock {
     this.timeMs = Math.max(this.timeMs, timeMs);
   }
 
-  /** Advances the time to `highestMs`, because the partition has no more records for now. */
+  /** Called at the partition's end. Advances event time to the highest timestamp, as no older record is waiting. */
   reachEnd(): void {
     if (this.highestMs <= this.timeMs) return;
     this.timeMs = this.highestMs;
@@ -118,7 +118,7 @@ export class PartitionClock {
 
   /** Advances the time of a partition that has had no record since the wall-clock time `quietSinceMs`. */
   idle(quietSinceMs: number, peersDelayMs: number): void {
-    // Trust the last timestamp now, because no later record has contradicted it.
+    // The last timestamp was held back as a possible outlier. No record has followed, so accept it.
     if (this.#lastMs > this.timeMs) this.delayMs = this.lastReadMs - this.#lastMs;
     this.timeMs = Math.max(
       this.timeMs,

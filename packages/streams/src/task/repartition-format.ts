@@ -1,13 +1,13 @@
 /**
- * The values of a repartition topic. Each names the task that wrote it, and that task's watermark. Events have their key
- * and headers in the record. Announcements go to all partitions, so that those without events learn of the writer's progress.
+ * The record values of a repartition topic. `writer` is the number of the task that wrote the record.
+ * An announcement has no event: it goes to all partitions, to tell them that task's watermark.
  *
  *   event           writer,watermark,timestamp - watermark,partition time - watermark,=value
- *   announcement    writer,watermark,1 if the writer has read all its inputs and else the time that they have reached or 0,
+ *   announcement    writer,watermark,progress,
  *
- * A leading zero before `writer` is a flag that older releases ignore. In an event, it marks the
- * timestamp as too high (an outlier). In an announcement, it says that the writing task runs a
- * release that can merge events by time.
+ * `progress` is 1 if the task has read all its input, or else the event time it has reached, or 0.
+ * A zero before `writer` is a flag that older releases ignore. In an event, it marks the timestamp
+ * as an outlier. In an announcement, it says that the task's release can merge events by time.
  */
 import { NO_TIME } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';

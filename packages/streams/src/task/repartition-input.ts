@@ -1,9 +1,10 @@
 /**
- * A partition of a repartition topic. It merges the tasks that write it by time, and keeps the order of each. Its time is the
- * least of their watermarks.
+ * Reads one partition of a repartition topic. It merges the events of the upstream tasks by time,
+ * and keeps each task's order. Its watermark is the lowest of theirs.
  *
- * The oldest queued event is next when no writer with an empty queue can bring an older one: that writer is past it, or has
- * caught up. A writer that has stopped gets a backlog without saying so. So having caught up is a lease, which writers renew.
+ * The oldest queued event is processed once no upstream task can still send an older one: each has
+ * either passed that time, or reported that it has no more input. That report expires unless it is
+ * repeated, because a task that has crashed cannot tell us about new input.
  */
 import { NO_TIME, result } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
@@ -115,14 +116,17 @@ export class RepartitionInput implements Input {
     this.#node.emitWatermark(this.#timeMs);
   }
 
-  /** Whether to process events in time order. With an older release or too many upstream tasks, offsets decide. */
+  /** Whether to order events by time, not offset. False if upstream tasks are too many or run an older release. */
   #isMerged(): boolean {
     const { writers } = this.#queues;
     for (const writer of writers) if (this.#isStillLegacy(writer)) return false;
     return writers.length <= MERGED_WRITERS_MAX;
   }
 
-  /** Whether an upstream task runs an older release. After a start, it has `#leaseMs` to report an upgrade. */
+  /**
+   * Whether an upstream task runs an older release of this library. What we knew before our own
+   * start may be outdated, so we rely on it only after waiting `#leaseMs` to hear from the task.
+   */
   #isStillLegacy(writer: Writer): boolean {
     if (!writer.isLegacy || !this.#planned.has(writer)) return false;
     return writer.heardMs > -Infinity || this.#node.task.wallMs - this.#startedMs > this.#leaseMs;

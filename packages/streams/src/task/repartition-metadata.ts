@@ -7,22 +7,22 @@ import { Writer } from './writer-queues.ts';
 interface Stored {
   readonly time?: number;
   /**
-   * Each upstream task's watermark, minus `time`. If events beyond the committed offset were
-   * already processed, the list is in `lead` and this is null. The null makes older releases fail,
-   * which would otherwise process those events twice.
+   * Each upstream task's watermark, relative to `time`. If some events after the committed offset
+   * are already processed, the list is stored as `lead` instead, and this is null. That
+   * deliberately crashes older releases, which would process those events again.
    */
   readonly ahead?: readonly number[] | null;
   readonly lead?: readonly number[];
-  /** How far beyond the committed offset each writer's events have been processed. */
+  /** For each upstream task, the offset after its last processed event, relative to the committed offset. */
   readonly taken?: readonly number[];
   readonly caughtUp?: string;
-  /** A `1` for each writer on an older release that does not merge by time. Those releases omit this field. */
+  /** One character per upstream task: `1` if it runs an older release, whose events cannot be merged by time. */
   readonly legacy?: string;
 }
 
-/** Fits the default `offset.metadata.max.bytes`, with room for store names. Longer metadata omits the watermarks. */
+/** Above this length, the watermarks are left out, so that the metadata fits in `offset.metadata.max.bytes`. */
 const METADATA_LENGTH_MAX = 3_072;
-/** The most writers that are merged by time, so that the list `taken` always fits into an offset's metadata. */
+/** The most upstream tasks whose events we merge by time. Each needs an entry in the committed offset's metadata. */
 export const MERGED_WRITERS_MAX = 256;
 
 export function encodeWriters(time: number, offset: number, writers: readonly Writer[]): string {

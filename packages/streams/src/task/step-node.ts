@@ -127,7 +127,7 @@ export class StepNode implements OperatorContext {
     return false;
   }
 
-  /** Warns if JSON keys have the same properties in different orders. One key from the store is checked too. */
+  /** Warns if JSON keys list the same properties in different orders. Once, it also samples a key from the store. */
   #checkKey(key: string): void {
     const { settings } = this.task;
     checkKeyOrder(settings, key);
@@ -151,7 +151,7 @@ export class StepNode implements OperatorContext {
       },
     );
     if (writes === undefined) return;
-    // Use the current time, because retention could delete a record with the old timestamp at once.
+    // Give the late record the current time, or retention could delete it at once.
     this.task.write(writes, event.key, outputOf(unconverted(event)), {
       timestamp: this.task.wallMs,
       headers: [...event.headers, ['late.timestamp', Buffer.from(String(event.timestamp))]],
@@ -210,7 +210,7 @@ export class StepNode implements OperatorContext {
     } catch (error) {
       this.failed(event, error);
     }
-    // The operator may have set a timer that is already due.
+    // Fire any timer that the operator has just set for a time that has already passed.
     if (this.#hasTimers) this.catchUp();
   }
 

@@ -18,7 +18,7 @@ import type { GlobalStore } from '../state/global-store.ts';
 import type { StoreOwner } from '../state/store.ts';
 import { encodeEvent } from './repartition-format.ts';
 
-/** What an output topic accepts. A record that a broker refused would fail its transaction again and again. */
+/** An output topic's limits. We check them early, as a record rejected by the broker fails the whole transaction. */
 export interface TopicLimits {
   readonly bytesMax: number;
   readonly needsKey: boolean;
@@ -26,7 +26,7 @@ export interface TopicLimits {
   readonly retentionMs: number;
   /** The topic refuses timestamps that are older than this many ms. */
   readonly ageMaxMs: number;
-  /** A timestamp further ahead than this becomes the current time. By default, brokers refuse an hour ahead. */
+  /** An output timestamp more than this far in the future is replaced by the current time, lest brokers reject it. */
   readonly aheadMaxMs: number;
 }
 
@@ -73,7 +73,7 @@ export class TaskState implements TaskContext, StoreOwner {
   eventsInFlight = 0;
   /** Whether a checkpoint is waiting for the events in flight. */
   isDraining = false;
-  /** Steps whose timers have not caught up with their watermark. */
+  /** The number of operators that still have due timers to fire. */
   stepsBehind = 0;
   failure: RelevoError | undefined;
   readonly #ended = new AbortController();
@@ -88,7 +88,7 @@ export class TaskState implements TaskContext, StoreOwner {
     this.partition = partition;
     this.wallMs = host.wallMs();
     this.spans = host.tracing && new Spans(host.tracing, settings.id);
-    // Every `mapAsync` call that waits for a retry listens to this signal.
+    // Avoid Node's listener leak warning: any number of `mapAsync` calls may listen to this signal.
     setMaxListeners(0, this.signal);
   }
 
@@ -116,7 +116,7 @@ export class TaskState implements TaskContext, StoreOwner {
     return this.host.globalStore(table).lookUp(key);
   }
 
-  /** Gives up what is not in a checkpoint, and aborts the calls in flight. */
+  /** Ends the task, and aborts its running async calls. Work since the last checkpoint is never committed. */
   end(): void {
     this.#isOver = true;
     this.#ended.abort();

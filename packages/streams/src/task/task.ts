@@ -26,7 +26,7 @@ export interface TaskParts {
   readonly partition: number;
   /** The input partitions, positioned at their committed offsets. */
   readonly sources: readonly RecordSource[];
-  /** Returns a changelog's local store, restored up to the transaction that committed the sources' offsets. */
+  /** Returns the local store for a changelog topic, already restored to match the committed input offsets. */
   localStore(changelog: string): LocalStore;
 }
 
@@ -38,7 +38,7 @@ export interface Checkpoint {
   readonly metadata: ReadonlyMap<string, string>;
   readonly offsets: ReadonlyMap<string, number>;
   readonly counters: Counters;
-  /** Writes the local stores after the commit. Takes the offset of each list's last record, or -1 if unknown. */
+  /** Updates the local stores after the commit. `lastOffsets` has each changelog's last written offset, or -1. */
   apply(lastOffsets: readonly number[]): Promise<void>;
 }
 
@@ -50,7 +50,7 @@ export class Task {
   readonly #nodes = new Map<Step, StepNode>();
   readonly #stores = new Map<string, Store>();
   readonly #announcers: Announcer[] = [];
-  /** Whether to hold table updates back briefly, because repartitioned events of the same time arrive later. */
+  /** Whether table updates wait briefly, so that older stream events still in a repartition topic are joined first. */
   readonly #delaysRows: boolean;
   readonly #mayOvertake: boolean;
   #checkpointed: string;
@@ -184,7 +184,8 @@ export class Task {
       return this.#wait();
     // Advance the other inputs first, so that timers fire in time order with all events.
     for (const input of inputs) if (input !== oldest) input.advanceTime(oldestMs);
-    // Wait for events in flight, which must keep their order and see the table as it is now.
+    // Before switching to another input, wait for running async calls. Otherwise their events could
+    // be overtaken, or be joined with a table row that is newer than they are.
     if (
       state.eventsInFlight > 0 &&
       oldest !== this.#lastTaken &&

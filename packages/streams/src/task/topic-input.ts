@@ -1,4 +1,4 @@
-/** A partition of one of the user's topics. */
+/** Reads one partition of an input topic for a task: decodes its records, and tracks its event time. */
 import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
@@ -17,7 +17,7 @@ import { AHEAD_RUN_MAX, LOOK_AHEAD, LookAhead } from './look-ahead.ts';
 import { PartitionClock } from './partition-clock.ts';
 import type { StepNode } from './step-node.ts';
 
-/** A report that a partition ends at `endOffset`. It is idle if its last record was read before `sinceMs`. */
+/** The result of an idleness check: the partition's end offset, and the time at which the idle timeout began. */
 export interface Quiet {
   readonly endOffset: number;
   readonly sinceMs: number;
@@ -34,9 +34,9 @@ interface Entry {
   readonly failure: RelevoError | undefined;
 }
 
-/** The search for too high timestamps ignores records that trail event time by the longest grace plus this. */
+/** Records that are late by more than this, beyond the grace period, are ignored when detecting timestamp outliers. */
 const STALE_MS = 60_000;
-/** Before a partition has an event time, timestamps this far below the median are outliers (seconds given as ms). */
+/** At a partition's start, timestamps this far below the median are taken as mistakes, such as seconds for ms. */
 const STALE_AT_START_MS = 365 * 86_400_000;
 
 export class TopicInput implements Input {
@@ -187,17 +187,17 @@ export class TopicInput implements Input {
         ((timestamp > wallMs && this.#credibleMs <= wallMs) ||
           entries.beginsRun(previousMs, floorMs));
     }
-    // If a timestamp is too high, the true time lies between those of the neighbouring records.
-    // Order a table update by the earlier one and a stream event by the later, so that a join finds
-    // the row.
+    // A wrongly high timestamp is useless for ordering. A table update gets the previous record's
+    // time instead, and a stream event that of the following records. In doubt, the table is thus
+    // updated first, so that a join finds the row.
     if (this.isTable && (this.isAhead || timestamp > wallMs)) this.orderMs = previousMs;
     else this.orderMs = Math.min(wallMs, this.isAhead ? this.#credibleMs : timestamp);
   }
 
   /**
-   * Whether to wait briefly for more records, because this one jumps ahead while its timestamp is
-   * still in the past. A producer may be replaying old data, and only its next records can show
-   * whether this is an outlier.
+   * Whether to wait briefly for more records before processing this one. We do so if its timestamp
+   * jumps forward but is still in the past, as when a producer replays old data. Only the following
+   * records can show whether that timestamp is an outlier.
    */
   #isUnsettled({ readMs }: Entry): boolean {
     const { host, wallMs } = this.#node.task;
@@ -216,7 +216,7 @@ export class TopicInput implements Input {
     if (this.#waitsForSchema) return undefined;
     const { topic, partition } = this.source;
     const { offset, timestamp, headers } = record;
-    // Views into a Buffer are Buffers.
+    // The casts are safe, because the key and value are slices of the fetched Buffer.
     const origin = {
       topic,
       partition,

@@ -1,9 +1,9 @@
 /**
- * Splits a partition of a repartition topic into a queue for each task that writes it, in bounded memory.
+ * Splits a partition of a repartition topic into one queue per upstream task ("writer").
  *
- * One writer can be any distance ahead of another. When memory is full, a writer with more than its share is paused: its
- * records are passed over. When its queue is empty, the partition is read again from the first of them. Each writer's place
- * only moves forward, so at worst the partition is read once for each writer.
+ * When memory is full, we stop queueing the records of a writer that uses more than its share, and
+ * skip them. Once its queue is empty, we seek back to its first skipped record. At worst, the
+ * partition is read once for each writer.
  */
 import { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/client/internal';
@@ -19,17 +19,17 @@ export interface Queued extends Pick<Event, 'key' | 'headers'> {
   readonly orderMs: number;
   readonly bytes: number;
   readonly text: string;
-  /** The parsed message, or undefined for a record that the application has not written. */
+  /** The parsed record value, or undefined if it is not in the format of a repartition topic. */
   readonly message: EventMessage | undefined;
 }
 
 export class Writer {
   readonly queue: Fifo<Queued> = new Fifo();
   bytes = 0;
-  /** This writer's records below this offset have been read. */
+  /** This upstream task's records below this offset were already read, and are skipped after a seek. */
   from = 0;
   isPaused = false;
-  /** The offset after this writer's last processed event. */
+  /** The offset after the last event from this upstream task that we have processed. */
   taken = 0;
   /** The upstream task's watermark. This and the next three fields come from its last record that was read. */
   watermarkMs: number;
@@ -50,7 +50,7 @@ export class Writer {
   }
 }
 
-/** About what a queued event or a header takes in memory, besides its text. */
+/** The estimated memory overhead of each queued event and each header, on top of its data. */
 const OVERHEAD_BYTES = 200;
 
 export class WriterQueues {
@@ -97,8 +97,8 @@ export class WriterQueues {
     const { position = 0 } = source;
     if (this.#endAtStart === undefined && source.lag !== undefined)
       this.#endAtStart = position + source.lag;
-    // A seek discards the fetched records, so put it off while the last seek's records are still
-    // useful.
+    // Seeking discards the fetched records. So do not seek again while we can still queue fetched
+    // records for the upstream task for which we last did a seek.
     const isUseful = record !== undefined && this.#sought?.isPaused === false;
     if ((writer.isPaused || writer.from > position) && !isUseful) this.#seek(writer);
     else if (record !== undefined) {
@@ -123,7 +123,7 @@ export class WriterQueues {
     if (offset >= this.endOffset) this.endOffset = -1;
     const text = record.value?.toString() ?? '';
     const message = decodeMessage(text);
-    // A record in an unknown format goes into the first queue, so that `onError` sees it only once.
+    // Assign an unparsable record to upstream task 0, so that a seek does not report it twice.
     const writer = this.#writer(message?.writer ?? 0);
     if (writer.isPaused || offset < writer.from) return;
     if (message?.kind === 'announcement') this.#hear(writer, message, offset);
@@ -154,8 +154,8 @@ export class WriterQueues {
     }
     let orderMs = NO_TIME;
     if (message !== undefined) {
-      // Cap the event's time at the time it was written or, for an outlier, at its input's event
-      // time.
+      // For ordering, limit a wrongly high event timestamp: normally to when the record was
+      // written, and for a known outlier to the event time of its original input partition.
       const limitMs = message.isAhead ? message.partitionTimeMs : record.timestamp;
       orderMs = Math.max(message.watermarkMs, Math.min(message.timestamp, limitMs));
       writer.watermarkMs = Math.max(writer.watermarkMs, message.watermarkMs);
@@ -172,7 +172,7 @@ export class WriterQueues {
 
   #writer(index: number): Writer {
     let writer = this.writers[index];
-    // New writers appear when partitions are added to an input topic.
+    // Grow the list on demand: adding partitions to an input topic adds upstream tasks.
     for (; writer === undefined; writer = this.writers[index])
       this.writers.push(new Writer(NO_TIME));
     return writer;

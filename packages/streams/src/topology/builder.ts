@@ -75,7 +75,8 @@ export function streamOf(
   oneOf('from', options.from ?? 'earliest', ['earliest', 'latest']);
   flag('tombstones', options.tombstones ?? false);
   const reads: InputTopic = { kind: 'input', topic, definition, options, isKeyed: false };
-  // Deserialized keys need repartitioning, because the producer hashed the bytes, not the text.
+  // We partition by a key's text, but the producer hashed its bytes. With a key deserializer the
+  // two can differ, so the stream does not count as partitioned by key.
   const flow = new Flow(
     graph,
     { label: 'read', create: pass, inputs: [], reads, codec },
@@ -352,7 +353,8 @@ class GroupBuilder {
   reduce(name: string, reduce: Combine): Builder {
     callable('reduce(name, …)', reduce);
     const { codec } = this.#flow.step;
-    // Do not use the source's codec: an aggregate mutated in place no longer matches its bytes.
+    // Use only a `storedAs` serializer. The input topic's codec stores a value's original record
+    // bytes, which would be outdated if `reduce` mutates the value.
     return this.#aggregate(name, reducing(reduce, codec?.kind === 'storedAs' ? codec : undefined));
   }
 
@@ -408,7 +410,7 @@ const isWithTable = (args: WithTable | WithStream): args is WithTable =>
 const isWithGlobal = (args: JoinArguments): args is WithGlobal =>
   args[0] instanceof GlobalTableBuilder;
 
-/** The definitions of the topics whose keys reach this flow unchanged. Undefined stands for any other origin. */
+/** Lists the `defineTopic` topics that a stream's keys come from, with undefined for keys from anywhere else. */
 const keySourcesOf = ({ step }: Flow): (Topic | undefined)[] =>
   upstreamOf(step, ({ inputs, changesKeys }) => (changesKeys ? [] : inputs)).flatMap(
     ({ reads, changesKeys }) =>

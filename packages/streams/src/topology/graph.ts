@@ -42,7 +42,7 @@ export interface InputTopic {
   readonly topic: string;
   readonly options: StreamOptions<unknown>;
   readonly definition?: Topic | undefined;
-  /** Whether some step relies on each key being in the partition of its hash. */
+  /** Whether an operator, such as a join or an aggregation, relies on this topic being partitioned by key. */
   isKeyed: boolean;
 }
 

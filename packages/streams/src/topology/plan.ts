@@ -31,7 +31,7 @@ export class Plan {
   readonly timePeers: Map<string, ReadonlySet<string>> = new Map();
   /** The topics that change a table in which events are looked up. */
   readonly tableTopics: ReadonlySet<string>;
-  /** The partition counts of the topics of global tables, unless the application writes them. */
+  /** The partition count of each global table's topic. Topics that the application itself writes are left out. */
   readonly globalPartitions: Map<string, number | undefined> = new Map();
 
   /** Throws if an input topic is missing, or if joined or merged topics have different partition counts. */
@@ -68,7 +68,7 @@ export class Plan {
     return stage;
   }
 
-  /** Whether records of `stage` can come back to it through this topic. */
+  /** Whether the sub-topology's own output flows back into its input `source`, through repartition topics. */
   isLoop(stage: Stage, source: Source): boolean {
     const sources = new Set([source]);
     for (const each of sources) {
@@ -123,8 +123,8 @@ export class Plan {
     const known: PartitionsOf = (topic) =>
       partitionsOf(topic) ?? this.topics.get(topic)?.partitions;
     const inputs = inputTopicsOf(steps);
-    // Without input topics, use the partition count of a changelog or of the first repartition
-    // topic.
+    // A sub-topology that reads only repartition topics keeps the partition count of its existing
+    // changelogs, or else takes that of its first repartition topic.
     const partitions =
       inputs.length > 0
         ? commonCount(inputs, known)

@@ -1,6 +1,7 @@
 /**
- * Topologies are the same version if the same topics feed the same stores and outputs, so that their instances can share
- * the work. Each new version gets a higher epoch. The last ones are remembered, so that going back is not taken for a mistake.
+ * Tracks the versions of a topology. Two topologies are the same version if the same topics feed
+ * the same stores and outputs. Each new version gets a higher epoch. Recent versions are
+ * remembered, so that a rollback is not rejected as an incompatible change.
  */
 import { createHash } from 'node:crypto';
 import type { StoredStep, StoredTopology, TopologyVersion } from '@relevo/domain/stream-topology';

@@ -1,9 +1,11 @@
 /**
- * Cassandra keeps the write with the highest timestamp, whenever it arrives. So each partition has a row with its offset and
- * a clock, which only changes by compare-and-set. A writer reserves one timestamp for each record after the offset, writes,
- * and then moves the offset. Whatever a replaced worker still sends is older than all that its successor writes.
+ * Stores a sink's offsets in Cassandra, and hands out write timestamps. Cassandra keeps the write
+ * with the highest timestamp, so increasing timestamps keep the records in order.
  *
- * A repeat gets new timestamps: with the same ones, Cassandra would add the items of a list a second time.
+ * Each topic partition has a row with its offset and a timestamp counter (`clock`), updated by
+ * compare-and-set. A writer reserves one timestamp per record, writes, and then advances the
+ * offset. So late writes of a replaced worker lose against those of its successor. A retry reserves
+ * new timestamps: with the same ones, Cassandra would add a list's items a second time.
  */
 import type { Client } from 'cassandra-driver';
 import type { SinkPartition } from '../../connector.ts';
@@ -17,15 +19,15 @@ const REWIND_MARGIN_US = 1_000_000;
 
 export interface StoredOffset {
   readonly offset: number;
-  /** Returns the first of `count` timestamps, in µs. */
+  /** Reserves `count` consecutive write timestamps, in µs, and returns the first one. */
   reserve(count: number): Promise<number>;
   moveTo(offset: number): Promise<void>;
   readAll(): Promise<PartitionOffsets>;
   /**
-   * For a truncation: resets the other partitions' stored offsets to `offsets`, and returns a write
-   * timestamp between all earlier writes and all later ones. Returns undefined while a partition is
-   * still before its offset, because the scan that deletes the rows could miss one that it is
-   * writing.
+   * Prepares to empty the table: sets the other partitions' stored offsets back to `offsets`, and
+   * returns a timestamp for the deletions that lies between all earlier and all later writes.
+   * Returns undefined if a partition has not reached its offset yet, because the scan that deletes
+   * the rows could miss a row that this partition is still writing.
    */
   rewindOthers(offsets: PartitionOffsets): Promise<number | undefined>;
 }
@@ -65,7 +67,8 @@ export async function openOffset(
     async reserve(count) {
       const after = (): number => Math.max(clock, Date.now() * 1000) + count;
       if (!(await trySet(offset, after()))) {
-        // A truncation in another partition may have raised our stored clock. Reload and retry.
+        // The compare-and-set failed. A task that empties the table raises the timestamp counters
+        // of all partitions, so reload ours and try again.
         clock = (await read('clock')).get(from.partition) ?? clock;
         await set(offset, after());
       }
@@ -94,7 +97,10 @@ export async function openOffset(
   };
 }
 
-/** Deletes a pipeline's offsets. IF EXISTS makes the server pick the timestamp, as our clock may be behind. */
+/**
+ * Deletes a pipeline's offsets. With IF EXISTS, Cassandra timestamps the deletion itself. If this
+ * machine's clock were behind, a deletion with our own timestamp would have no effect.
+ */
 export async function deleteOffsets(
   client: Client,
   table: string,

@@ -61,7 +61,7 @@ export const create: ConnectorFactory<TableSink> = (given, context) => {
     socketOptions: { connectTimeout: timeout, readTimeout: timeout },
     policies: {
       reconnection: new policies.reconnection.ConstantReconnectionPolicy(RECONNECT_MS),
-      // The driver must not retry, because a repeated write needs a new timestamp.
+      // Turn off the driver's retries. They reuse the write timestamp, which duplicates list items.
       retry: new policies.retry.FallthroughRetryPolicy(),
     },
     queryOptions: {

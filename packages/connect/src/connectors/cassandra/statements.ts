@@ -87,7 +87,7 @@ export function statementsOf(
 function withKeyFor(record: SinkRecord, keys: readonly Column[]): SinkRecord {
   const key = decode(record.key);
   if (isObject(key)) return { ...record, key: encode(renamed(key, keys)) };
-  // A raw key for a blob column is encoded here, or a key that is text would be read as base64.
+  // Strings for blob columns are later decoded as base64, so encode the key's raw bytes that way.
   const isBlob = keys.length === 1 && keys[0]?.type.code === TYPE.blob;
   const base64 = isBlob && record.key && encode(bufferOf(record.key).toString('base64'));
   return base64 ? { ...record, key: base64 } : record;

@@ -25,10 +25,10 @@ interface Settings {
 const REQUESTS_MAX = 256;
 const COUNTER_TYPE: number = 5;
 const ERROR = { functionFailure: 0x1400, unauthorized: 0x2100, invalid: 0x2200 };
-/** Matches the "invalid" errors that a record causes. A missing table or a full disk has the same code. */
+/** Matches Cassandra's error messages about a bad row. The error code is too vague: a missing table has it too. */
 const BAD_ROW =
   /JSON (value|string)|^Key (may not|length)|^Invalid (null|empty)|oversized|too (large|long|big)|longer than/;
-/** Matches the guardrails that a row can violate. The others concern settings, or a disk that is full for now. */
+/** Matches the errors of Cassandra's guardrails (configured limits) for a value or collection that is too large. */
 const ROW_GUARDRAIL =
   /^Guardrail (column_\w*value_size|collection_\w*size|items_per_collection|sai_\w+_term_size) violated/;
 const LASTING_GUARDRAIL = /^Guardrail (?!\w*disk_usage)\w+ violated/;
@@ -67,7 +67,7 @@ export class Table {
           this.#settings.unknownFields,
           this.#earlierKeys,
         );
-      // A column may have been added a moment ago.
+      // On failure, reload the table's schema and retry, because a column may just have been added.
       const statements = await build().catch(() => this.#refresh().then(build));
       if (statements.length > 0)
         await this.#send(statements, await stored.reserve(statements.length), partition.signal);

@@ -1,4 +1,4 @@
-/** The bytes of an open file, unpacked if it is a gzip file, and ways to recognize them. */
+/** Reads and checksums the content of an open file. Gzip files are decompressed transparently. */
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import { open } from 'node:fs/promises';
@@ -103,8 +103,9 @@ export class Content {
   /** Counts the zeros at the file's start. After a truncation, a writer without O_APPEND leaves such a hole. */
   async leadingZeros({ size, allocatedBytes }: FileState): Promise<number> {
     if (!isZero(await this.read(0, 1))) return 0;
-    // A hole takes no disk space, so the allocated size tells roughly how much data follows it. On
-    // a compressing file system that is too little, so keep doubling it.
+    // Avoid reading all the zeros. They take no disk space, so the data should be in the last
+    // `allocatedBytes` of the file. A compressing file system allocates less than the data's size,
+    // so double that estimate until it reaches back into the zeros.
     let dataBytes = isZero(await this.read(0, BLOCK_BYTES)) ? allocatedBytes + BLOCK_BYTES : size;
     while (dataBytes < size && !isZero(await this.read(size - dataBytes, BLOCK_BYTES)))
       dataBytes *= 2;
@@ -115,7 +116,7 @@ export class Content {
     return size;
   }
 
-  /** Frees the memory that makes the next `read` quick. */
+  /** Frees any buffers that are kept between reads. The file stays open. */
   release(): void {}
 
   close(): Promise<void> {

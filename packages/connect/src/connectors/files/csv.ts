@@ -62,7 +62,7 @@ function closingQuote(units: string, open: number): number {
   return at;
 }
 
-/** Returns a row-to-JSON function, which throws for a bad row. It skips spreadsheets' empty, unnamed columns. */
+/** Returns a function that converts a CSV row to a JSON object, and throws if the row does not fit the header. */
 export function objectWriter(columns: readonly string[]): (fields: readonly string[]) => string {
   const names = columns.map((name) => name && `${JSON.stringify(name)}:`);
   const needed = columns.findLastIndex(Boolean) + 1;
@@ -75,7 +75,7 @@ export function objectWriter(columns: readonly string[]): (fields: readonly stri
     const members: string[] = [];
     fields.forEach((field, at) => {
       if (names[at]) members.push(names[at] + JSON.stringify(field));
-      // pandas and R leave the first column without a name.
+      // pandas and R write an index column without a name in the header. Call it `column1`.
       else if (at === 0 && field !== '' && !columns.includes('column1'))
         members.push(`"column1":${JSON.stringify(field)}`);
       else if (field.trim() !== '')

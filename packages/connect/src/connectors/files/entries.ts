@@ -1,4 +1,4 @@
-/** Cuts a chunk into records. What is not complete yet is left, and comes again at the start of the next chunk. */
+/** Parses a chunk of a file into records. An incomplete last record is left to be parsed with the next chunk. */
 import { messageOf } from '@relevo/base/errors';
 import type { SourceRecord } from '../../connector.ts';
 import type { Chunk } from './chunk.ts';
@@ -28,7 +28,7 @@ export class Entries {
   lastStart = 0;
   /** Whether a line that was already sent as complete turned out to continue. */
   hasSplitLine = false;
-  /** Only a header without a line end is left. */
+  /** Whether parsing stopped at a CSV header whose newline has not been written yet. */
   isAtHeader = false;
   readonly #chunk: Chunk;
   readonly #state: ParserState;
@@ -71,7 +71,7 @@ export class Entries {
     else this.#takeLines();
   }
 
-  /** Consumes a line that `skipLines` covers, or the rest of a line that was cut short. */
+  /** Consumes a leading line that the `skipLines` setting ignores, or the remainder of a partly consumed line. */
   #takeRest(): void {
     const end = this.#lineEnd(this.at);
     if (end < 0) return;
@@ -82,7 +82,10 @@ export class Entries {
     this.#pass(end);
   }
 
-  /** Handles the rest of a line that was sent too early. A row is resent whole, to replace the partial one. */
+  /**
+   * Handles a line that was emitted without its newline, and has grown since. A CSV or JSON row is
+   * emitted again in full, so that it replaces the partial row.
+   */
   #takeSplitLine(end: number): void {
     const { format, skipLines } = this.#settings;
     const rest = this.#chunk.value(this.at, this.#withoutReturn(end));

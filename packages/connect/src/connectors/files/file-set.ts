@@ -1,7 +1,7 @@
 /**
- * The files that are followed. Each is known by its inode and its time of birth, and stays open, so that a rename or a
- * deletion loses nothing. One that has left the globs is looked for in its folder. So are its copies and archives, and its
- * successors that were rotated before anybody saw them.
+ * The set of files that the source tails. Each is identified by its inode and birth time, and kept
+ * open, so that a rename or deletion loses no lines. When a file stops matching the globs, its
+ * folder is searched for it, for its copies and gzip archives, and for rotated files not yet seen.
  */
 import { realpath } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -81,7 +81,8 @@ export class FileSet {
   async *read(): AsyncIterable<SourceBatch<Position>> {
     const tails = [...this.#known.tails.values()].sort(bySequence);
     const [successors, oldest] = [new Map<Tail, Tail | undefined>(), new Map<string, Tail>()];
-    // Stat the newest file first to keep the line order, as writers finish the old file first.
+    // Take the file sizes from newest to oldest. A logger finishes the old file before it writes to
+    // the new one, so we never see a new file's lines without also seeing all earlier lines.
     for (const tail of tails.toReversed()) {
       await tail.look();
       successors.set(tail, oldest.get(tail.position.path));
@@ -132,7 +133,8 @@ export class FileSet {
     const inodes = new Set([...this.#known.unclaimed.values()].map(({ inode }) => inode));
     for (const file of all.filter(({ inode }) => inodes.has(inode)))
       await this.#known.claim(file).catch((error: Error) => skip(file.path, error));
-    // List again: only a listing made after a truncation is sure to include the file's copy.
+    // A file turns out to be truncated. Rescan, because logrotate may have made its copy of that
+    // file after we listed the folder.
     if (overwritten() > overwrittenBefore) return this.#scanOnce();
     const byPath = new Map(all.map((file) => [file.path, file]));
     const members = await this.#known.members(byPath, [...skipped]);
@@ -299,7 +301,7 @@ export class FileSet {
       paths.has(beforeRotation(path)) ? beforeRotation(path) : path;
     // Rotated files sort before the current file, even if they were modified later.
     const rank = (file: Listed): number => Number(nameOf(file) === file.path);
-    // The latest known modification time of each log whose rotated files have been listed.
+    // For each log's path, the latest modification time among the files that we already know.
     const latest = new Map<string, number>();
     for (const each of this.#known.positions())
       if (each.knownUntilMs !== undefined)

@@ -1,4 +1,4 @@
-/** The positions of a source, the open files that they belong to, and the changes to store. */
+/** Tracks the file source's open files, how far each has been read, and which positions are yet to be committed. */
 import { sep } from 'node:path';
 import type { ClientLogger } from '@relevo/client';
 import { openContent } from './content.ts';
@@ -19,7 +19,7 @@ const FORGET_MS = 3_600_000;
 export class KnownFiles {
   /** The open files, by their id (device and inode). */
   readonly tails: Map<string, Tail> = new Map();
-  /** Stored positions whose files are not found yet, by sequence. */
+  /** The stored read positions that have not been matched to a file on disk yet, keyed by `Position.sequence`. */
   readonly unclaimed: Map<number, Position> = new Map();
   readonly #settings: Settings;
   readonly #logger: ClientLogger;
@@ -77,7 +77,7 @@ export class KnownFiles {
     return logs;
   }
 
-  /** Matches a file to a stored position. Inodes are reused, so the birth time, or else the content, must match. */
+  /** Resumes a file at its stored position. Inodes get reused, so its birth time or content must match as well. */
   async claim(file: Listed): Promise<void> {
     for (const position of this.unclaimed.values()) {
       const { inode, bornMs, cursor, sequence, size } = position;
@@ -181,6 +181,6 @@ export class KnownFiles {
 export const bySequence = (a: { position: Position }, b: { position: Position }): number =>
   a.position.sequence - b.position.sequence;
 
-/** Whether a file is under an unreadable path. It may still exist, and would be resent without its position. */
+/** Whether the position's file is in one of the `unreadable` paths, so that we cannot tell if it still exists. */
 const isHidden = ({ path, realPath }: Position, unreadable: readonly string[]): boolean =>
   unreadable.some((each) => [path, realPath].some((own) => (own + sep).startsWith(each + sep)));

@@ -1,4 +1,4 @@
-/** Which files there are, and what identifies them. */
+/** Lists the files that match the source's globs, with the inode and birth time that identify each file. */
 import type { BigIntStats } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';

@@ -1,4 +1,4 @@
-/** Sorts the files of a listing into logs, by their names. */
+/** Groups rotated files, such as app.log.1 and app.log.2.gz, under the log file that they came from (app.log). */
 import { oldestFirst } from './listing.ts';
 import type { Listed } from './listing.ts';
 import { COMPRESSED, GZIP, beforeCompression, originsOf } from './names.ts';

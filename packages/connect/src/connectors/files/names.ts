@@ -11,7 +11,10 @@ const TEMPORARY = /\d{6,}\.tmp$/;
 
 export interface Origin {
   readonly path: string;
-  /** How the name derives from `path`. A `numbered` name, such as worker2.log, may also be a different log. */
+  /**
+   * How the file's name relates to `path`, say app.log: `same` for app.log.gz, `rotated` for
+   * app.log.1, and `numbered` for app2.log, which might also be an unrelated file.
+   */
   readonly form: 'same' | 'rotated' | 'numbered';
 }
 

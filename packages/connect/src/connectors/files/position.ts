@@ -5,14 +5,14 @@ import type { ParserState } from './entries.ts';
 export interface Position {
   /** The file's path before any rotation. The files with the same `path` make up a log. */
   readonly path: string;
-  /** `path` without symbolic links. Its rotated files are beside it. */
+  /** `path` with symbolic links resolved. Rotated files are searched for in this path's folder. */
   readonly realPath: string;
-  /** Files with the same `path` are read in this order. */
+  /** A number that orders the successive files of one rotated log. The lowest is read first. */
   readonly sequence: number;
   readonly inode: string;
   readonly bornMs: number;
   readonly createdMs: number;
-  /** The file's time and size when it was last read. A gzip file has its unpacked size. */
+  /** The file's modification time when it was last read. `size` is its size at that time, after decompression. */
   readonly modifiedMs?: number;
   readonly size?: number;
   /** The `FileState.version` at which the file is known to match the cursor's checksum. */
@@ -30,9 +30,12 @@ export interface Position {
 export interface Cursor extends Readonly<ParserState>, Mark {
   readonly encoding: string;
   readonly checksum?: Checksum | undefined;
-  /** The first bytes of an unfinished record that continues at `offset`. If `cut` is set, they were emitted. */
+  /** The beginning of an unfinished record, saved so that it can be joined with the bytes that follow `offset`. */
   readonly carried?: { readonly base64: string; readonly before: number } | undefined;
-  /** If set, the parser's state survives the truncation only if the file now starts with zero bytes (a hole). */
+  /**
+   * If set, a truncated file counts as a continuation of its old content only if it now begins with
+   * zero bytes. Those appear when the logging program keeps writing at its old offset.
+   */
   readonly needsHole?: boolean | undefined;
   /** The size of the file when it was first read. */
   readonly firstSize?: number | undefined;

@@ -11,7 +11,7 @@ import type { Flush } from './entries.ts';
 import type { Cursor, Position } from './position.ts';
 import type { Settings } from './settings.ts';
 
-/** The longest unfinished entry that a cursor can carry. It is stored in a position, which must fit in a record. */
+/** The most bytes of an unfinished line to save in a file's position, which itself has to fit into one record. */
 const CARRIED_BYTES_MAX = 256 * 1024;
 const HEADER_BYTES = 4096;
 const NO_HEADER = 'the file was truncated, and has lost its header; set "columns"';
@@ -64,8 +64,8 @@ export async function readChunk(
   const kept = isKept
     ? all.subarray(entries.lastStart * chunk.unitBytes, taken)
     : carried.subarray(taken);
-  // Growth beyond `firstSize` marks a file as an appended log. Reset it after an unterminated line,
-  // so that a file that is saved repeatedly without a final newline is not taken for one.
+  // A file that grows beyond `firstSize` is treated as an append-only log. A document that is saved
+  // repeatedly without a final newline grows too, so in that case reset `firstSize`.
   const firstSize = cursor.cut === 'unended' ? file.size : (cursor.firstSize ?? file.size);
   const moved: Cursor = {
     ...state,
@@ -124,7 +124,7 @@ async function firstCursor(
   settings: Settings,
 ): Promise<Cursor> {
   let hole = await content.leadingZeros(file);
-  // A character of UTF-16 may begin with a zero.
+  // In UTF-16, the last of these zero bytes may be the first half of a character.
   const even = encodingOf(await content.read(hole - (hole % 2), 4), settings.encoding);
   if (even.encoding.startsWith('utf-16')) hole -= hole % 2;
   const head = await content.read(hole, HEADER_BYTES);

@@ -1,11 +1,11 @@
 /**
- * Works out what has happened to one log, from the rotated files that nobody follows yet. Copying and compressing give the
- * same lines another inode, so such a file is one of these:
+ * Works out how one log file was rotated. Copying or compressing puts the same lines into a new
+ * inode, so each rotated file that we have not opened yet is one of these:
  *
- * - a copy of a file that is still followed, which is left alone;
- * - the heir of a file that is gone or truncated, which takes over its position;
- * - newer than all that is known of the log, and so was missed;
- * - older than the pipeline, or unrelated.
+ * - a copy of a file that we are still reading: it is skipped;
+ * - the copy ("heir") of a file that is gone or truncated: reading continues in it;
+ * - a file that was created and rotated between two scans: it is read from its start;
+ * - a file that is older than the pipeline, or unrelated: it is ignored.
  */
 import { FatalError } from '../../errors.ts';
 import type { Content } from './content.ts';
@@ -36,7 +36,7 @@ export interface Log {
   readonly rotated: readonly Rotated[];
   /** The file that has the log's name now. */
   readonly current: Listed | undefined;
-  /** The worker has just started. */
+  /** Whether this is the first scan since the worker started, so rotations may have happened unobserved. */
   readonly isResumed: boolean;
 }
 
@@ -87,7 +87,8 @@ export class RotationFinder {
     const { position, status } = member;
     const { cursor, knownUntilMs, createdMs, modifiedMs = createdMs } = position;
     const offset = offsetOf(position);
-    // Content identifies a file only past the header, which all files of a log may share.
+    // All files of a log may have the same header. So we can recognize this file by its content
+    // only if we have read more than the header.
     const isDistinct = offset > 0 && (cursor?.lines ?? 0) > this.#settings.skipLines + 1;
     if (status === 'renamed' || status === 'deleted') return undefined;
     if (status === 'current' && (isDistinct || knownUntilMs === undefined)) return undefined;
@@ -95,8 +96,8 @@ export class RotationFinder {
       return undefined;
     let shorter: Rotated | undefined;
     for (const file of this.#unexplained()) {
-      // A file that looks like this file's archive is a candidate even if it predates
-      // `knownUntilMs`.
+      // Old files are skipped below, unless their name and modification time suggest that they are
+      // the compressed version of the file we are looking for.
       const isSame =
         !isInPlace(member) &&
         (file.form === 'same' ? file.modifiedMs >= modifiedMs : file.modifiedMs === modifiedMs);
@@ -110,7 +111,8 @@ export class RotationFinder {
       if (size === 0 && (offset > 0 || isInPlace(member))) continue;
       if (status === 'finished' && size > ((await member.content?.state())?.size ?? size)) continue;
       if (size >= offset && (!cursor || (await content.has(cursor)))) return file;
-      // Lines that are written between the copy and the truncation may have been read, but are not in the copy.
+      // With copytruncate, the copy can be shorter than what we have read: it lacks the lines that
+      // were written between the copying and the truncation.
       const isEarlier = Math.max(writtenMs, content.isPacked ? 0 : file.bornMs) <= modifiedMs;
       if (status !== 'current' && size < offset && isEarlier && this.#belongs(file, member))
         shorter = file;
@@ -121,7 +123,7 @@ export class RotationFinder {
   async #findMissed(newest: Member): Promise<void> {
     const { position, status, content } = newest;
     const heir = this.#heirs.get(newest);
-    // Older releases stored no `modifiedMs`, and have already read the earlier rotations.
+    // Positions stored by older releases lack `modifiedMs`, so use the file's current mtime.
     const ownMs = position.modifiedMs ?? (heir ?? (await content?.state()))?.modifiedMs ?? 0;
     const sinceMs = Math.max(latestMs(position), ownMs, heir?.modifiedMs ?? 0);
     const hasRotated = heir !== undefined || status !== 'current';
@@ -131,7 +133,8 @@ export class RotationFinder {
       if (!isMissed && COMPRESSED.test(file.path)) continue;
       if (await this.#isCopy(file)) this.#copies.add(file);
       else if (isMissed && (await this.#open(file))) this.#missed.push(file);
-      // The live file was truncated just now, so this may be its copy. Skip it until the next scan.
+      // The live file was truncated during this scan, and `file` may be logrotate's copy of it.
+      // Skip `file` until the next scan.
       else if (!hasRotated && position.cursor && !(await content?.has(position.cursor)))
         this.#copies.add(file);
     }
@@ -175,7 +178,8 @@ export class RotationFinder {
       originals.push({ content: await this.#open(other) });
     for (const { content: original, status } of originals) {
       if (original === undefined || original.isPacked || !(await original.has(end))) continue;
-      // A deleted original may be longer than its archive, if the writer kept appending.
+      // Sizes must match, unless the original was deleted: a program that still had it open may
+      // have appended to it after it was compressed.
       if (status === 'deleted' || (await original.state()).size === end.offset) return true;
     }
     return false;
@@ -212,7 +216,8 @@ export class RotationFinder {
           modifiedMs > latestMs(position) || (hasRest && modifiedMs === position.modifiedMs),
       );
     } else if (isNewest && content && !isInPlace(member)) {
-      // If the open file was deleted, the first archive since then has the same lines, so skip it.
+      // If our open file was deleted, the oldest of these archives is its compressed copy. We can
+      // still read those lines from the open file, so that archive is not needed.
       const { modifiedMs } = await content.state();
       const later = archives.filter((file) => file.modifiedMs >= modifiedMs);
       unread = later.slice(status === 'renamed' ? 0 : 1);

@@ -89,7 +89,8 @@ export const SETTINGS: z.ZodType<Settings> = z
     for (const [name, format] of Object.entries(NEEDED_FORMATS))
       if (name in settings && settings.format !== format)
         context.addIssue(`${name} needs "format: ${format}"`);
-    // A buffered log may pause in mid-line for long, whereas a CSV file is saved at once.
+    // How long to wait for a last line's newline. A logger that buffers its output can stop in
+    // mid-line for minutes, whereas a CSV file is usually written in one go.
     const { flushAfter, format } = settings;
     const appended = Math.max(flushAfter ?? 0, 300_000);
     const saved = format === 'csv' ? (flushAfter ?? 30_000) : appended;

@@ -12,8 +12,8 @@ import type { Writers } from './writers.ts';
 
 const CHUNK_BYTES = 120 * 1024;
 /**
- * File sizes that decide when a growing file's checksum is verified, to detect overwritten bytes:
- * at each change up to SMALL_BYTES, and only while the file is idle above LARGE_BYTES.
+ * To detect overwritten bytes, a file is reread and its checksum verified. Up to SMALL_BYTES, that
+ * happens after every change. Above LARGE_BYTES, it happens only while the file is not changing.
  */
 const [SMALL_BYTES, LARGE_BYTES] = [1024 * 1024, 64 * 1024 * 1024];
 /** Unless a file is small, the next check of its checksum waits this many times as long as the last one took. */
@@ -28,7 +28,7 @@ interface Seen extends FileState {
   readonly sinceMs: number;
   readonly hasGrown: boolean;
   quietMs: number;
-  /** The `Flush` mode of the last read that found no records. That read is not repeated until the file changes. */
+  /** Set to a read's `flush` argument if it found no records, so that we do not repeat it on an unchanged file. */
   fruitless?: Flush | undefined;
   isCompared?: boolean;
   /** Whether the unterminated last line is held back because a writer has the file open. */
@@ -39,7 +39,7 @@ export class Tail {
   position: Position;
   /** The bytes that were left to read after the last `read`. */
   unreadBytes = 0;
-  /** No character is left to read. */
+  /** Whether the file has been read to its current end. */
   isDrained = false;
   /** Whether the bytes already read were truncated or overwritten. If so, this tail returns no more records. */
   isOverwritten = false;
@@ -56,7 +56,7 @@ export class Tail {
   #seen: Seen | undefined;
   #pinned: Mark | undefined;
   #nextComparisonMs = 0;
-  /** Whether a writer had the file open when it first grew. */
+  /** Whether some process had this CSV file open for writing when we first saw the file grow. */
   #wasKeptOpen: boolean | undefined;
   #hasWarned = false;
 
@@ -92,16 +92,17 @@ export class Tail {
     return this.isDrained && (await this.content.state()).version === seen.version;
   }
 
-  /** Fingerprints an unread file before each listing, so that a copytruncate after the listing is noticed. */
+  /** Hashes the last bytes of a file that we have not read yet, so that a later truncation can be detected. */
   async pin(): Promise<void> {
     if (offsetOf(this.position) === 0) this.#pinned = await this.content.end();
   }
 
-  /** Takes note of the file's current size and state, which bound the next `read`. */
+  /** Stats the file. The next `read` goes no further than the size found here. */
   async look(): Promise<void> {
     const [before, nowMs] = [this.#seen, Date.now()];
     const state = await this.content.state();
-    // The mtime may come from another clock, so it is used only the first time we see the file.
+    // When the file last changed. Prefer our own clock, because the mtime may come from a file
+    // server's clock. The mtime is used only when we see the file for the first time.
     const sinceMs = Math.min(Date.now(), before ? Infinity : state.modifiedMs);
     const hasGrown = state.size > (before?.size ?? Infinity);
     const seen =
@@ -195,7 +196,7 @@ export class Tail {
     return this.#deps.writers.has(this.id, this.position.realPath, sinceMs);
   }
 
-  /** Verifies the checksum of the bytes already sent, to detect a change before the fingerprinted range. */
+  /** Rereads the part of the file that was already emitted, and sets `isOverwritten` if its checksum has changed. */
   async #compare(seen: Seen): Promise<void> {
     const { cursor, version } = this.position;
     seen.isCompared ||=

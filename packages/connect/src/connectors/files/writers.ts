@@ -41,7 +41,10 @@ export class Writers {
   }
 }
 
-/** Open files are indexed by folder and by name: rotation changes the name, and a container's mount the folder. */
+/**
+ * The two keys under which an open file is indexed: its folder and its name. The full path would
+ * not match if the file was renamed, or if its writer runs in a container with other mounts.
+ */
 const partsOf = (path: string): string[] => [dirname(path), basename(path)];
 
 async function linksByPart(): Promise<Map<string, string[]>> {

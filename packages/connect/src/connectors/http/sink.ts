@@ -113,8 +113,8 @@ function several(records: readonly SinkRecord[], idOf: IdOf): Message {
     ...field('key', key),
     ...field('value', value),
   }));
-  // Hash all ids into the idempotency key, so a retry with more records is not taken for a
-  // duplicate.
+  // The idempotency key covers the ids of all records. A retried batch may contain additional
+  // records, and the receiver must not discard it as a duplicate.
   const hash = createHash('sha256').update(items.map(({ id }) => id).join());
   return { body: jsonOf(items), headers: { 'idempotency-key': hash.digest('hex') } };
 }

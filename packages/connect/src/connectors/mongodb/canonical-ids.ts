@@ -1,18 +1,18 @@
 /**
- * MongoDB takes `1`, `1.0` and `{"$numberLong":"1"}` for the same `_id`, and with a collation also "Ann" and "ann". Their
- * records have different keys, but must share a partition to keep their order. So the partition follows a canonical text.
- * Numbers get the type that the collection had first, so ids of a single type stay where their keys belong.
- * Different ids may get the same text: they then only share a partition.
+ * Normalizes `_id` values for choosing a partition. MongoDB treats `1`, `1.0` and
+ * `{"$numberLong":"1"}` as the same `_id`, and with a collation also "Ann" and "ann". Their record
+ * keys differ, but they must share a partition to stay in order. Numbers are converted to the first
+ * number type seen in the collection, so ids that all have one type hash just like their keys.
  */
 import { splitNumber } from 'lossless-json';
 import type { CollationOptions } from 'mongodb';
 import { doubleOf } from './from-bson.ts';
 
 type NumberType = 'Int' | 'Long' | 'Double' | 'Decimal';
-/** The BSON type to which each number in an `_id` is normalized, by its place in the id and its magnitude. */
+/** The BSON type to convert each number in an `_id` to. Keyed by the number's index in the id and its size range. */
 export type NumberTypes = Readonly<Record<string, NumberType>>;
 
-/** How many numbers in one `_id` get their own canonical type. Further numbers share the last one. */
+/** A compound `_id` can hold many numbers. A BSON type is remembered separately for only this many of them. */
 const PLACES_MAX = 16;
 const STRING = String.raw`"[^"\\]*(?:\\.[^"\\]*)*"`;
 /** Tokenizes an id. ObjectIds, binary data, dates and field names match no group, and so stay unchanged. */
@@ -71,11 +71,13 @@ function folded(
   json: string,
   { strength = 3, alternate, numericOrdering }: CollationOptions,
 ): string {
-  // Such collations equate letters by language ("ae" and "ä"), so all strings share a partition.
+  // These collations have language rules that we cannot reproduce, such as "ae" = "ä". So map every
+  // string to the same text, which sends them all to one partition.
   if (strength === 1 || alternate === 'shifted') return '""';
   let text = (JSON.parse(json) as string).normalize('NFKC').replace(/[\p{Cc}\p{DI}\u0640]/gu, '');
   if (numericOrdering) text = text.replace(/(?<!\d)0+(?=\d)/g, '');
-  // Strength 2 ignores more than case outside ASCII (the kinds of kana), so keep only ASCII.
+  // Strength 2 ignores case, and also some non-ASCII differences, such as hiragana versus katakana.
+  // To be safe, drop all non-ASCII characters.
   if (strength === 2)
     text = text
       .toLowerCase()

@@ -23,7 +23,7 @@ import { parseInOrder, toBson } from './to-bson.ts';
 /** The position in the change stream, stored under the name `STREAM`. */
 interface StreamPosition {
   readonly token?: ResumeToken | undefined;
-  /** The collections that the last event names. A stream resumes only if its filter lets that event through. */
+  /** The collections of the event at `token`. MongoDB can resume there only if the stream's filter includes them. */
   readonly last?: readonly string[];
 }
 
@@ -32,7 +32,7 @@ interface CopyPosition {
   readonly uuid?: string;
   readonly isCopied?: boolean;
   readonly done?: number;
-  /** The last `_id`, as Extended JSON. */
+  /** The `_id` of the last document that was copied, as Extended JSON. */
   readonly id?: string | undefined;
   /** The BSON types to which numbers in ids are normalized for partitioning. Older releases did not store it. */
   readonly numberTypes?: NumberTypes;
@@ -91,7 +91,8 @@ export class Capture {
     for (const name of this.#settings.collections)
       this.#collections.set(name, await this.#open(name, stored.get(name), topics));
     const copies = [...this.#collections].map(([name, { position }]) => [name, position] as const);
-    // Forget collections that left the settings: they miss changes, and would need a new copy.
+    // Delete the positions of collections that are no longer configured. We stop reading their
+    // changes, so they must be copied afresh if they are ever added back.
     const forgotten = Object.fromEntries([...stored.keys()].map((name) => [name, null]));
     yield {
       records: [],
@@ -316,8 +317,8 @@ export class Capture {
     let position = stored ?? { uuid, isCopied: !this.#settings.copy, numberTypes: {} };
     if (position.uuid !== uuid) throw replaced(name);
     const topic = topicOf(this.#settings.name, db.databaseName, name);
-    // Older releases did not normalize ids for partitioning. With one partition, it is safe to
-    // start.
+    // A position without `numberTypes` is from a release that partitioned by the raw `_id`. Switch
+    // to normalized ids only if the topic has one partition, where no key can move.
     if (position.numberTypes === undefined && (await topics?.partitionCount(topic)) === 1)
       position = { ...position, numberTypes: {} };
     const collation = found.options?.['collation'] as CollationOptions | undefined;

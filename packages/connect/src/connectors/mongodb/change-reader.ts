@@ -67,7 +67,8 @@ export class ChangeReader {
   /** The position after the last batch. It also advances without events, which keeps it within the oplog. */
   get token(): ResumeToken | undefined {
     const token = this.#stream.resumeToken as ResumeToken | null;
-    // An older driver's cursor advances its token only in empty batches. Tokens sort as text.
+    // In older drivers, `resumeToken` can lag behind the last event, so return the later of the
+    // two. Tokens can be compared as strings.
     return token && token._data > (this.#lastEvent?._data ?? '') ? token : this.#lastEvent;
   }
 
@@ -110,8 +111,9 @@ const restored = (token: ResumeToken): object =>
     : token;
 
 /**
- * The streams of earlier drivers do not tell where a batch ends, and before 6.6 they ignore `fieldsAsRaw`. The cursor inside
- * them is private, but those versions no longer change. It does not resume after an error, so the worker begins again.
+ * Reads a change stream through its private cursor, for older MongoDB drivers. Their public API
+ * does not show where a batch ends, and before 6.6 it ignores `fieldsAsRaw`. The private cursor
+ * does not resume after an error, so the worker then restarts from its last commit.
  */
 function innerCursor({ BSON }: Driver, stream: Stream): Cursor {
   const cursor = Reflect.get(stream, 'cursor') as AbstractCursor<Buffer> & { options?: object };

@@ -1,4 +1,4 @@
-/** A client for one database, and the errors that only the user can put right. */
+/** Connects to one MongoDB database, and makes errors fatal if retrying cannot help, such as missing permissions. */
 import { messageOf } from '@relevo/base/errors';
 import type { ClientSession, Db, MongoClient, MongoClientOptions } from 'mongodb';
 import { z } from 'zod';

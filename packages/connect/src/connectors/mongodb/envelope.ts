@@ -10,11 +10,11 @@ import { BsonReader } from './from-bson.ts';
 
 export interface ResumeToken {
   readonly _data: string;
-  /** A part of the token that some types of `_id` need. A stored position has it as base64. */
+  /** An opaque field that MongoDB adds to some resume tokens. It is stored as a base64 string. */
   readonly _typeBits?: Binary | string;
 }
 
-/** What `PROJECTION` leaves of an event. `false` stands for a document that did not fit. */
+/** A change stream event after our `$project` stage, which replaces oversized documents with `false`. */
 export interface ChangeEvent {
   readonly _id: ResumeToken;
   readonly operationType: string;
@@ -38,7 +38,7 @@ export interface ChangeEvent {
 const DOCUMENT_BYTES_MAX = 16 * 1024 * 1024;
 const [BEFORE, AFTER] = ['$fullDocumentBeforeChange', '$fullDocument'];
 
-/** An expression for the document at `path`, or `false` if it is too large together with the others. */
+/** Builds an aggregation expression for the field `path`. It gives `false` if `path` plus `others` are too large. */
 function ifItFits(path: string, ...others: string[]): object {
   const sizes = [path, ...others].map(($bsonSize) => ({ $bsonSize }));
   return { $cond: [{ $and: [path, { $gt: [{ $sum: sizes }, DOCUMENT_BYTES_MAX] }] }, false, path] };

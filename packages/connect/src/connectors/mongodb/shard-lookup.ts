@@ -1,10 +1,10 @@
 /**
- * On a sharded cluster, an event can say that a document is gone when only its shard key has changed:
+ * On a sharded cluster, a document whose shard key has changed can wrongly look deleted:
  *
- * - MongoDB looks up the document of an update by its old shard key, and finds nothing.
- * - A move to another shard is a deletion and an insertion. In a transaction, the insertion can come first.
+ * - For an update event, MongoDB fetches the document by its old shard key, and finds nothing.
+ * - A move to another shard gives an insert and a delete event, and the delete may come last.
  *
- * So these documents are looked up by `_id` alone. If one changes meanwhile, a later event follows.
+ * This file looks such documents up by `_id` alone, to see whether they still exist.
  */
 import type { Buffer } from 'node:buffer';
 import type { ClientLogger } from '@relevo/client';

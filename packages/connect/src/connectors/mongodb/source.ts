@@ -1,4 +1,4 @@
-/** MongoDB as a source. Each call has its own client, because closing that is what interrupts the driver. */
+/** The MongoDB source. Each operation opens its own client, so that it can be cancelled by closing that client. */
 import { onAbort } from '@relevo/client/internal';
 import { z } from 'zod';
 import type { ConnectorFactory, Source } from '../../connector.ts';

@@ -1,4 +1,4 @@
-/** Converts results of `parseJson` to BSON values. Objects become Maps, so the driver interprets no field name. */
+/** Converts parsed JSON to BSON. Objects become Maps, so that the driver gives no field name a special meaning. */
 import { LosslessNumber, compareNumber } from 'lossless-json';
 import { RefusedError } from '../../errors.ts';
 import { isObject, jsonOf, parseJson } from '../../values.ts';

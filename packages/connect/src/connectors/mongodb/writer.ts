@@ -40,7 +40,7 @@ const REFUSALS = new Set(
 const TOO_LARGE = /^RangeError|^MongoInvalidArgumentError: Document is larger/;
 const CONFLICT_RETRY = { initialMs: 10, maxMs: 500 };
 const CONFLICTS_MAX = 10;
-/** How many keys with conflicts are retried per transaction. It is small, as one refused write aborts them all. */
+/** How many documents to retry per transaction after a unique index conflict. Few, as one failure aborts them all. */
 const CHUNK_KEYS = 32;
 /** A transaction must be short, so a large collection is emptied in several. */
 const DELETIONS_MAX = 5_000;
@@ -51,7 +51,7 @@ interface StoredOffset {
   readonly _id: { pipeline: string; topicId: string; partition: number };
   readonly topic: string;
   readonly offset: number;
-  /** The session of the last writer. */
+  /** The MongoDB session of the worker that last took this partition over. */
   readonly session: ClientSession['id'];
   /** A counter that each transaction raises, because a no-op update would not conflict with other transactions. */
   readonly writes: number;
@@ -103,7 +103,7 @@ export class Writer implements TableWriter<Row> {
   /** Takes the partition over and loads its offset. Afterwards, no earlier writer can commit. */
   async claim(): Promise<void> {
     const [_id, { topic, offset, signal }] = [this.#id, this.#partition];
-    // The open transaction of a dead or frozen worker would keep its locks for a minute.
+    // Kill the previous owner's session, or its open transaction could hold locks for a minute.
     const last = await this.#offsets.findOne({ _id }, { signal });
     if (last?.session) await this.#connection.db.admin().command({ killSessions: [last.session] });
     const claim = { $set: { session: this.#session.id }, $setOnInsert: { topic, offset } };
@@ -135,7 +135,7 @@ export class Writer implements TableWriter<Row> {
     return new Map(stored.map(({ _id, offset }) => [_id.partition, offset]));
   }
 
-  /** Empties the collection, in several transactions if needed. Only the last one moves the offsets. */
+  /** Empties the collection, in several transactions if needed. The last transaction also stores `offsets`. */
   async truncate(offsets: PartitionOffsets): Promise<boolean> {
     const [session, { topic, partition: own }] = [this.#session, this.#partition];
     let isEmpty = false;
@@ -167,7 +167,8 @@ export class Writer implements TableWriter<Row> {
       while (!isEmpty) await this.#transact(this.offset, deleteSome);
     } catch (error) {
       if (codeOf(error) !== WRITE_CONFLICT) throw error;
-      // Other partitions' writers keep conflicting. Fence them, so they back off and restart.
+      // Writes from other partitions keep aborting our transaction. Remove their writers' session
+      // ids, so that those writers fail and pause before they restart.
       const others = { ...this.#all('partition'), _id: { $ne: this.#id } };
       await this.#offsets.updateMany(others, { $unset: { session: 1 } });
       return false;
@@ -185,7 +186,8 @@ export class Writer implements TableWriter<Row> {
     const filters = new Map(writesOf(rows).map(({ identity, filter }) => [identity, filter]));
     const identities = [...filters.keys()];
     const { collation } = await this.#target.options();
-    // The aggregation needs any one input document, and the offsets collection always has one.
+    // Let MongoDB group the ids, passed as literals. An aggregation needs an input document to
+    // produce output, so it runs on the offsets collection, which is never empty.
     const stages = [
       { $limit: 1 },
       { $project: { id: { $literal: [...filters.values()].map(({ _id }) => _id.$eq) } } },

@@ -1,4 +1,4 @@
-/** Records as writes to a collection. `$eq` and `$literal` keep names and values from being taken for operators or paths. */
+/** Turns records into MongoDB writes. Data is wrapped in `$eq` or `$literal`, so it is never run as an operator. */
 import type { AnyBulkWriteOperation, Document } from 'mongodb';
 import type { Change } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';

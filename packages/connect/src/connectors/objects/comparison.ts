@@ -1,4 +1,4 @@
-/** Compares each partition with its files. A file is open only between the offsets in its name. */
+/** Verifies a file sink, by comparing each partition's records with the lines of the files written for it. */
 import { posix } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import type { DeliveredRange, SinkVerification } from '../../connector.ts';
@@ -10,7 +10,7 @@ import type { StoredFile } from './store.ts';
 import type { Target } from './writer.ts';
 
 type Published = StoredFile & FileName;
-/** A file that this pipeline wrote. A failover or restore cut offsets from `timelineEnd` on out of the topic. */
+/** A file that this pipeline wrote. Its records from offset `timelineEnd` on were lost in a failover or restore. */
 type OwnFile = Published & { readonly timelineEnd: number };
 
 export async function compare(target: Target, verification: SinkVerification<Row>): Promise<void> {
@@ -85,7 +85,7 @@ interface Line {
 
 class Reader {
   readonly file: OwnFile;
-  /** Whether lines can be matched to records: they include offsets, or the topic still has the file's first record. */
+  /** False if the lines have no offsets and the file's first record has expired, so they cannot be paired up. */
   readonly isComparable: boolean;
   readonly #range: DeliveredRange;
   readonly #verification: SinkVerification<Row>;
@@ -116,7 +116,7 @@ class Reader {
     return posix.dirname(this.file.path) === posix.join(this.#range.topic, folder);
   }
 
-  /** Returns the lines for this offset. Skipped lines are reported as extra, unless their records have expired. */
+  /** Reads on to the lines for `offset`. Lines on the way are reported as extra, unless their records expired. */
   async take(offset: number): Promise<Line[]> {
     const found: Line[] = [];
     while (

@@ -1,4 +1,4 @@
-/** Every format turns a record into one line. A text file consists of these lines; a Parquet file is made from them. */
+/** The file sinks' output formats. Each turns a record into a line of text, and then a series of lines into a file. */
 import { Buffer } from 'node:buffer';
 import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';

@@ -84,7 +84,7 @@ class HdfsStore implements Store {
       const upload = request(Location, { method: 'PUT', headers, signal });
       try {
         const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-          // A stream reads ahead, so `joined` copies the chunks before they are overwritten.
+          // `joined` copies each chunk, as `content` reuses its buffer and a Readable reads ahead.
           const body = Readable.from(joined(content, 1), { objectMode: false });
           pipeline(body, upload.on('response', resolve).on('error', reject)).catch(reject);
           body.on('data', progress);

@@ -1,4 +1,4 @@
-/** Parquet with one schema for all records. A record's line is a JSON array of its cells, with 64-bit integers as text. */
+/** The Parquet output format. Until its file is written, each record is buffered as a JSON array of column values. */
 import { Buffer } from 'node:buffer';
 import { parquetMetadataAsync, parquetReadObjects } from 'hyparquet';
 import type { SchemaElement } from 'hyparquet-writer';
@@ -127,7 +127,7 @@ async function* write(columns: readonly SchemaElement[], lines: Bytes): AsyncIte
     const columnData = columns.map(({ name, type }, at) => ({
       name,
       data: rows.map(({ [at]: cell }) => (type === 'INT64' && cell ? BigInt(cell) : cell)),
-      // Statistics keep the smallest and the largest value of each row group in memory.
+      // Omit min/max statistics for large columns, as they stay in memory for every row group.
       statistics: !/^(value|value_base64|headers)$/.test(name),
     }));
     await file.write({ columnData, rowGroupSize: rows.length });

@@ -159,7 +159,7 @@ class S3Store implements Store {
     try {
       await this.#call(signal, (options) => this.#s3.deleteObject(this.#object(path), options));
     } catch (error) {
-      // Amazon answers 204 for a missing key, and Google 404.
+      // Deleting a missing object succeeds on Amazon S3, but gives 404 on Google Cloud Storage.
       if (!isMissingKey(error)) throw error;
     }
   }
@@ -225,7 +225,8 @@ class S3Store implements Store {
     return timed(timeout * timeouts, signal, (abortSignal) => send({ abortSignal })).catch(
       (error: Error) => {
         const arn = `arn:aws:s3:::${bucket}`;
-        // The SDK renews the credentials of a role, but not those from the settings.
+        // An expired token is fatal only if it comes from the settings. The AWS SDK renews the
+        // token of an IAM role by itself.
         const renewal =
           accessKeyId &&
           'set the keys and "sessionToken" of a current session, or remove them to use a role';

@@ -1,4 +1,4 @@
-/** The sink that all stores share. */
+/** The common implementation of the sinks that write files: to S3, to HDFS, or to a local folder. */
 import { z } from 'zod';
 import type { ConnectorContext, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
@@ -75,7 +75,7 @@ export async function fileSink(
     return folders.replace(/\{\w+\}/g, (field) => parts?.[TIME_FIELDS.indexOf(field)] ?? '');
   });
   return {
-    // A file ends between two batches, so small files need small batches.
+    // A file's size is only checked between batches, so a small `maxSize` needs small batches.
     batchRecords: Math.min(BATCH_RECORDS, Math.ceil(maxSize / 1024)),
     convert: (record) => ({
       offset: record.offset,

@@ -78,7 +78,8 @@ export class Spool {
     for (const { at, length } of this.folders.get(folder)?.extents ?? []) {
       if (length > buffer.length) buffer = Buffer.allocUnsafe(Math.max(length, EXTENT_BYTES));
       const bytes = buffer.subarray(0, length);
-      // A failed upload may still read after `close`, when the descriptor may have been reused.
+      // `close` clears `folders`. Check that first, because a failed upload may keep reading after
+      // `close`, when the descriptor could already belong to another file.
       if (!this.folders.has(folder) || readSync(this.#descriptor, bytes, 0, length, at) < length)
         throw new Error('cannot read the temporary file');
       yield bytes;

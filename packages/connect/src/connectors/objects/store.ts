@@ -26,7 +26,7 @@ export interface Store {
   close?(): void;
 }
 
-/** Joins pieces until they have at least `bytesMin`. Only the last result may be smaller. The results stay valid. */
+/** Copies the chunks into new buffers of at least `bytesMin` bytes each. Only the last buffer may be smaller. */
 export async function* joined(content: Bytes, bytesMin: number): AsyncIterable<Buffer> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;

@@ -1,12 +1,12 @@
 /**
- * Puts each record of a partition into exactly one file:
+ * Writes each record of a partition to exactly one file, with a two-phase commit:
  *
- * 1. `checkpoint` stores the files in the staging folder, under a new id that begins with the last committed offset.
- * 2. The worker commits the id with the next offset. The coordinator refuses that if the worker was replaced.
- * 3. `publish` moves the files with that id to their places. The next writer repeats it before anything else.
+ * 1. `checkpoint` uploads files to a staging folder, under an id that includes their start offset.
+ * 2. The worker commits that id with the group's offset. This fails if the worker was replaced.
+ * 3. `publish` moves the files to their final paths. After a crash, the next writer does it.
  *
- * Other staged files that begin below a committed offset can never be committed, and are removed. A worker that wakes up
- * knows no offset above the start of its successor's files, so it leaves them alone.
+ * Other staged files that start below the committed offset are leftovers, and are deleted. A stalled
+ * worker only knows an old committed offset, so it never deletes its successor's files.
  */
 import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
@@ -36,7 +36,7 @@ export interface Target {
 }
 
 export class FileWriter implements SinkWriter<Row> {
-  /** The number that `seal` stored to block further writes after a failover or restore. Otherwise undefined. */
+  /** Normally undefined. After a failover or restore has blocked this writer, it is the `mark` passed to `seal`. */
   offset: number | undefined;
   readonly #target: Target;
   readonly #partition: SinkPartition;

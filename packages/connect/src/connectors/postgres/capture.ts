@@ -1,9 +1,11 @@
 /**
- * One attempt of the source: takes the slot over, copies the tables that have no complete copy, and follows the log.
+ * Runs the PostgreSQL source until it fails or stops: takes over the replication slot, copies the
+ * tables that are not fully copied yet, and then streams changes from the WAL.
  *
- * A table's changes count from the snapshot of its first copy. If that copy is interrupted, it goes on in a later snapshot,
- * but the changes still begin at the first. So rows that were copied and then deleted get their deletion.
- * PostgreSQL only ever hears of an LSN that Relevo has committed. So a slot beyond the position was moved by someone else.
+ * An interrupted copy resumes in a newer snapshot, but changes are still streamed from the first
+ * snapshot on. That way, a row that was copied and then deleted gets its delete event. We only
+ * confirm LSNs that Relevo has committed, so a slot that is further ahead was moved by someone
+ * else.
  */
 import type { ClientLogger } from '@relevo/client';
 import { deferred, onAbort } from '@relevo/client/internal';
@@ -43,8 +45,8 @@ export interface CaptureOptions extends Selection {
 export interface CaptureDeps {
   readonly session: Session;
   /**
-   * A separate connection for initial copies. On the replication connection, a copy would make the
-   * server cache the table's current columns, and then use them to decode older changes.
+   * A separate connection for copying tables. If the replication connection did that, PostgreSQL
+   * would cache a table's current columns there, and wrongly use them to decode older WAL entries.
    */
   readonly snapshot: Session;
   readonly replication: Session;
@@ -85,7 +87,10 @@ export class Capture {
     yield* this.#follow();
   }
 
-  /** Commits a position before the slot is created, so that a slot without a position must be someone else's. */
+  /**
+   * Commits a placeholder position before we create the replication slot. If a later run finds the
+   * slot but no stored position, it knows that this pipeline did not create the slot.
+   */
   async *#claim(): AsyncIterable<Batch> {
     const { slot } = this.#options;
     const { session, positions } = this.#deps;
@@ -102,8 +107,9 @@ export class Capture {
     const { session, snapshot, positions } = this.#deps;
     const tables = this.#options.tables.filter(({ sql }) => !positions.all.get(sql)?.isCopied);
     if (positions.get(LOG).lsn !== NO_LSN && tables.length === 0) return;
-    // Commit the tables' positions before any row. Otherwise, after a crash, the aborted rows in
-    // the topic could look like an earlier copy that must be truncated.
+    // Commit the tables' positions before producing any row. After a crash, a non-empty topic
+    // without a position could be mistaken for leftovers of an earlier run, which must be
+    // truncated.
     yield* this.#commit(await this.#beginCopy(tables));
     const wanted = copy ? tables : [];
     const estimate = await estimateRows(snapshot, wanted);
@@ -111,7 +117,7 @@ export class Capture {
     for (const { sql } of wanted) {
       const table = await describeTable(session, sql);
       const { lsn, lastKey: start = [] } = positions.get(sql);
-      // An outbox is not copied in key order, which need not be the order of its events.
+      // Do not sort an outbox table by its key, because that could reorder its events.
       const isOutbox = sql === outbox?.sql;
       const after = table.key.length > 0 && !isOutbox ? start : undefined;
       const batches = copyTable(snapshot, table, formatOf(table), { lsn: parseLsn(lsn), after });

@@ -38,7 +38,7 @@ export interface Table {
   readonly generated: readonly string[];
   /** The columns of the replica identity's index, else of the primary key. */
   readonly key: readonly string[];
-  /** The columns of `key`, in the order of their index. */
+  /** The key's column names in the order of the database index. `key` has them in the table's column order. */
   readonly keyOrder: readonly string[];
   readonly hasDeferrableKey: boolean;
 }

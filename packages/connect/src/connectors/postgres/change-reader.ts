@@ -131,7 +131,7 @@ export class ChangeReader {
     return true;
   }
 
-  /** Returns a table's state, or undefined to skip the change: the table is not selected, or its copy includes it. */
+  /** Looks up a table by oid. Undefined if we do not capture it, or its initial copy covers the current change. */
   #knownOf(oid: number): Known | undefined {
     const known = this.#relations.get(oid);
     return known && this.lsn >= known.since && !this.#deps.positions.get(known.table.sql).isStale
@@ -149,7 +149,7 @@ export class ChangeReader {
     }
   }
 
-  /** Emits a change, or buffers it if the table's key is deferrable. Unless `isNew`, nothing is emitted. */
+  /** Emits a change, or buffers it if the table's key is deferrable. `isNew` is false if it was emitted before. */
   #pass(known: Known, change: RowChange, isNew: boolean): void {
     const { table, deferred } = known;
     const cause = isNew && change.before !== null && this.#hazardOf(known, change);
@@ -188,8 +188,9 @@ export class ChangeReader {
   }
 
   /**
-   * Emits a change. Its LSN is raised to that of the table's initial copy, which may begin with a
-   * truncation record: sinks skip changes with a lower LSN than a truncation.
+   * Emits a change, with an LSN no lower than that of the table's initial copy (`since`). The copy
+   * may begin with a truncate event, and sinks would skip a change with a lower LSN than that
+   * event.
    */
   #write({ format, since }: Known, change: RowChange): void {
     format(change.lsn < since ? { ...change, lsn: since } : change, this.#origin(), this.#records);
@@ -210,8 +211,8 @@ export class ChangeReader {
     const earlier = this.#relations.get(oid);
     if (earlier !== undefined) {
       if (isDeepStrictEqual(earlier.relation, relation)) return;
-      // Emit the rows buffered for a deferrable key. Keys are unique now, or ALTER would have
-      // failed.
+      // The table was altered. Emit the rows that were held back because their deferrable keys
+      // might be duplicates: PostgreSQL allows ALTER TABLE only once those keys have been checked.
       for (const change of earlier.deferred?.release() ?? [])
         if (this.#seen >= this.count) this.#write(earlier, change);
     }
@@ -253,8 +254,8 @@ export class ChangeReader {
     if (!mayBeUnknown || !after.includes(undefined) || keyPlaces.length === 0) return change;
     await this.#untilVisible();
     if (await fillLargeValues(session, layout, after)) return change;
-    // The row has since been deleted. Consumers will also lack it for any further updates in the
-    // WAL.
+    // The row has since been deleted, so consumers will never get its TOAST values. Remember that,
+    // because the WAL may hold more updates of this row.
     await inspector.expectUnknownRows(table);
     return { ...change, isGone: true };
   }

@@ -1,6 +1,6 @@
 /**
- * Compares a table with what a sequence of edits should have left. The edits go to a temporary table: so the worker's memory
- * stays level, and both sides have the server's own text for each value.
+ * Checks that a table has the rows that a sequence of upserts and deletes should produce. These are
+ * loaded into a temporary table, which saves memory and lets PostgreSQL format both sides alike.
  */
 import type { Verification } from '../../connector.ts';
 import type { Column, Table } from './catalog.ts';
@@ -15,7 +15,7 @@ const FETCH_ROWS = 10_000;
 
 interface Finding {
   readonly key: string;
-  /** How many rows have the key. */
+  /** How many rows with this key the table should have. */
   readonly expected: number;
   readonly actual: number;
   /** The indexes of the columns that differ. */

@@ -1,4 +1,4 @@
-/** Writes that must get past the target's unique indexes and foreign keys. All run inside a transaction. */
+/** Writes rows that may conflict with unique indexes or foreign keys. Call these functions inside a transaction. */
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import type { ApplyOptions } from '../../table-sink.ts';
@@ -90,7 +90,7 @@ async function writeEach(
     errors = await tryEach(session, table, statements);
   });
   if (error === undefined) return errors;
-  // A text that the server cannot even receive, such as one with a NUL, fails the whole call.
+  // A single bad value, such as a string with a NUL, can fail the whole query. Bisect to find it.
   const half = groups.length >> 1;
   if (half === 0) return [error];
   return [
@@ -100,9 +100,9 @@ async function writeEach(
 }
 
 /**
- * Builds checks that refuse to delete a row while other rows of the table refer to it with a
- * cascading foreign key. Such a row may have a new parent in a record that another partition has
- * yet to write. No cascade is needed, because the source sends the effects of its own as records.
+ * Builds statements that refuse to delete a parent row while it has child rows in the same table
+ * with a cascading foreign key. A record in another partition may be about to give such a child a
+ * new parent. Where the source database did cascade, the children have change events of their own.
  */
 export async function cascadeChecks(
   session: Session,
@@ -128,7 +128,7 @@ export async function cascadeChecks(
   };
 }
 
-/** Empties the table without cascading, because the rows of another table may be newer than the truncation. */
+/** Empties the table without CASCADE, which could delete other tables' rows that the source inserted afterwards. */
 export async function emptyTable(session: Session, table: Table): Promise<void> {
   const keys = (await foreignKeysTo(session, table)).filter(({ isOwn }) => !isOwn);
   if (keys.length > 0) await session.query(`LOCK ${table.from} IN EXCLUSIVE MODE`);
@@ -146,7 +146,10 @@ export async function emptyTable(session: Session, table: Table): Promise<void> 
   await session.query(`${mayTruncate ? 'TRUNCATE' : 'DELETE FROM'} ${table.from}`);
 }
 
-/** Deletes the groups' rows, and prepends each old row to its group, so that unedited columns are restored. */
+/**
+ * Deletes the rows that are about to be edited, which frees their unique values. Returns each row's
+ * edits preceded by an insert of the old row, so that unedited columns keep their values.
+ */
 async function takeOut(session: Session, table: Table, groups: readonly Group[]): Promise<Group[]> {
   const texts = table.columns.map(({ name }) => `t.${quoted(name)}::text`).join();
   const edits = groups.flat();
@@ -161,7 +164,10 @@ async function takeOut(session: Session, table: Table, groups: readonly Group[])
   return groups.map((group) => [...group.flatMap((edit) => old.get(edit) ?? []), ...group]);
 }
 
-/** Rows that others refer to cannot be deleted. Their unique columns get unused values, which their edits then overwrite. */
+/**
+ * Frees the unique values of rows that cannot be deleted because foreign keys refer to them. It
+ * sets their unique columns to temporary values, which the pending edits then overwrite.
+ */
 async function setPlaceholders(
   session: Session,
   table: Table,

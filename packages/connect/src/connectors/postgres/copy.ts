@@ -1,4 +1,4 @@
-/** Reads the rows of a table with COPY, whose text for each value is that of logical replication. */
+/** Reads a table's rows with COPY, which formats values exactly as logical replication does. */
 import type { Buffer } from 'node:buffer';
 import type { SourceRecord } from '../../connector.ts';
 import type { Table } from './catalog.ts';
@@ -7,7 +7,7 @@ import type { Tuple } from './pgoutput.ts';
 import { literal, quoted } from './session.ts';
 import type { Session } from './session.ts';
 
-/** Batches are small, because each is committed as a whole and a transform may be slow. */
+/** Rows per batch. It is small, because nothing is committed until the user's transform has run on a whole batch. */
 export const BATCH_RECORDS = 250;
 const COUNTED_ROWS_MAX = 10_000;
 const ESCAPES: Record<string, string> = { b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' };
@@ -47,7 +47,7 @@ export function readTuples(
   return session.stream(`COPY (SELECT ${names} FROM ${from} ${clauses}) TO STDOUT`, tupleOf);
 }
 
-/** Returns the clauses for the rows after a key. */
+/** Returns the WHERE and ORDER BY clauses that read the table in key order, starting after the key `after`. */
 async function prepareOrder(
   session: Session,
   { oid, columns, keyOrder }: Table,
@@ -57,7 +57,8 @@ async function prepareOrder(
   // Force an index scan, because sorting a large table would return no row within the timeout.
   await session.query('SET LOCAL enable_sort = off');
   if (after.length === 0) return `ORDER BY ${key}`;
-  // Without its schema in the path, a type such as citext is sorted by its own rules, but compared as text.
+  // Add the schemas of the key's operators to `search_path`. Otherwise, for an extension type such
+  // as citext, `>` would compare as plain text and disagree with ORDER BY.
   await session.query(`SELECT set_config('search_path', concat_ws(',', nullif(current_setting('search_path'), ''),
       string_agg(DISTINCT opcnamespace::regnamespace::text, ',')), true)
     FROM pg_index JOIN pg_opclass o ON o.oid = ANY (indclass)
@@ -78,7 +79,7 @@ export async function holdTable(snapshot: Session, { oid, from, sql }: Table): P
   if (rewritten.length > 0) throw new Error(`${sql} was rewritten just before its copy`);
 }
 
-/** Counts small tables, for which the planner guesses ten pages until they are analyzed. For the others, it asks the planner. */
+/** Estimates the tables' total row count. Small tables are counted, as the query planner can be far off for them. */
 export async function estimateRows(session: Session, tables: readonly Table[]): Promise<number> {
   type Explained = { 'QUERY PLAN': [{ Plan: { 'Plan Rows': number } }] };
   let rows = 0;

@@ -1,7 +1,7 @@
 /**
- * Until a transaction commits, several rows may share a deferrable key. The deletion of one would delete the other in a target.
- * So a row that takes a key is held back until the commit, when it is the only one. Such a table has REPLICA IDENTITY FULL, which
- * tells a held row from the one that had the key before.
+ * Buffers new rows of a table with a DEFERRABLE key until their transaction commits. Before the
+ * commit, an old and a new row may have the same key, and a sink that deletes the old row would
+ * delete the new one too. Such a table has REPLICA IDENTITY FULL, so we can tell the rows apart.
  */
 import type { RowChange, Tuple } from './pgoutput.ts';
 

@@ -12,7 +12,7 @@ export class DeferredTable {
   readonly #own: string;
   readonly #scope: readonly unknown[];
 
-  /** Without `topicId`, the instance covers all topics of the pipeline. */
+  /** If `topicId` is omitted, the methods act on the stored records of all the pipeline's topics. */
   constructor(scope: { offsetsTable: string; pipeline: string; topicId?: string }) {
     this.#table = `${scope.offsetsTable}_deferred`;
     this.#own = `FROM ${this.#table} WHERE pipeline = $1 AND ($2::text IS NULL OR topic_id = $2)`;

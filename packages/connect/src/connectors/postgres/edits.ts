@@ -11,8 +11,9 @@ export interface Edit {
   /** Whether the edit comes from a change event of a source database. */
   readonly isCaptured?: boolean;
   /**
-   * The source row's key hash and the change's LSN, if source and target have different key
-   * columns. `mustOwn` marks a deletion whose target key may be just Debezium's placeholder 0.
+   * Identifies the source row (a hash of its key) and the change's LSN, if source and target have
+   * different key columns. With `mustOwn`, a deletion is refused unless that row wrote the target
+   * row.
    */
   readonly owner?: { readonly key: string; readonly lsn: bigint; readonly mustOwn: boolean };
   /** The value of each of the table's columns. With undefined, a column keeps its value or gets its default. */
@@ -130,7 +131,8 @@ export function upsertStatements(
   );
   for (const [id, edit] of replaceInPlace && canReplace ? rows : []) {
     if (table.hasDeferrableKey && edit.texts.includes(undefined)) continue;
-    // Drop the key's deletion. If the new row has all columns, a plain upsert replaces the old one.
+    // If the key was deleted and then inserted again, cancel the DELETE and overwrite the row. An
+    // upsert can do that if the new row has all columns. Otherwise the omitted ones must be reset.
     if (!deletions.delete(id) || !edit.texts.includes(undefined)) continue;
     rows.delete(id);
     replacements.push(edit);
@@ -229,7 +231,7 @@ const deleteSql = (table: Table): string =>
 const insertSql = (table: Table, columns: readonly Column[]): string =>
   `INSERT INTO ${table.sql} AS t (${list(columns, (name) => name)}) OVERRIDING SYSTEM VALUE SELECT ${list(columns, (_, given) => given)} FROM given`;
 
-/** Keys of other types can be equal and yet be written differently, as in citext or numeric. */
+/** The types in which equal values always have the same text, unlike numeric (1.0 = 1.00) or citext (a = A). */
 const EXACT_TYPES = new Set(['smallint', 'integer', 'bigint', 'uuid']);
 
 const changeable = ({ key }: Table, columns: readonly Column[]): Column[] =>
@@ -256,7 +258,8 @@ function upsertSql(table: Table, columns: readonly Column[]): string {
   const onConflict = table.hasDeferrableKey ? '' : onConflictSql(table, changed);
   if (onConflict !== '' && columns.length === table.columns.length)
     return `${insertSql(table, columns)} ${onConflict}`;
-  // An insert checks constraints before it looks for a conflict, and would fail for the columns that are left out.
+  // Update the existing rows first, and insert only the rest. INSERT … ON CONFLICT would fail for
+  // an omitted NOT NULL column even if the row exists.
   const found =
     changed.length === 0
       ? `SELECT given.n FROM given, ${table.from} t WHERE ${matchSql(key)}`

@@ -1,6 +1,7 @@
 /**
- * Keys that PostgreSQL finds equal may have different texts, such as 1.0 and 1.00. They name one row of a target, so their
- * records must share a partition. A normal form may also unite keys that differ: that only costs balance.
+ * Normalizes keys for choosing a partition. Keys such as 1.0 and 1.00 are equal in PostgreSQL, so
+ * their records must share a partition to stay in order. If two different keys get the same normal
+ * form, the only harm is a less even spread over the partitions.
  */
 import type { Column, Table } from './catalog.ts';
 
@@ -10,7 +11,7 @@ const withoutSignOfZero: Normalize = (text) => (text === '-0' ? '0' : text);
 const constant: Normalize = () => '';
 
 const NORMAL_FORMS = new Map<string, Normalize>([
-  // Folding ß or İ depends on the server's locale, so this folds all that any locale would.
+  // Case rules for letters like ß and İ depend on the server's locale, so merge all their variants.
   ['citext', (text) => text.toLowerCase().toUpperCase().toLowerCase().replaceAll('\u0307', '')],
   ['numeric', (text) => (text.includes('.') ? text.replace(/\.?0*$/, '') : text)],
   ['character', (text) => text.trimEnd()],
@@ -38,7 +39,7 @@ function normalFormOf({
   hasOpaqueEquality,
 }: Column): Normalize | undefined {
   if (hasOpaqueEquality) return constant;
-  // A declared scale or length gives each value one text.
+  // With a fixed scale or length, as in numeric(10,2), equal values already have the same text.
   if (/^(numeric|character)\(/.test(type)) return undefined;
   const normalize = NORMAL_FORMS.get(typeName.replace(/.*\./, ''));
   return normalize && isArray ? constant : normalize;

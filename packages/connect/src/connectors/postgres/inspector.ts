@@ -33,9 +33,9 @@ interface Pending extends Alteration {
 }
 
 export class Inspector {
-  /** The tables must be described again, and some may need a copy. */
+  /** Whether the source must restart after DDL, to reload the table definitions and perhaps copy a table again. */
   needsRestart = false;
-  /** The table changes seen in the catalog. Each is judged once the WAL has been read up to its `lsn`. */
+  /** DDL that we have seen in the catalog, but will act on only once the WAL has been read up to its `lsn`. */
   readonly pending: Map<Table, Pending> = new Map();
   readonly #selection: Selection;
   readonly #deps: InspectorDeps;
@@ -62,7 +62,7 @@ export class Inspector {
       positions.update(LOG, { horizon: any.horizon });
   }
 
-  /** Hashes a few rows of each table that has no such sample, or whose columns have changed since it was taken. */
+  /** Stores hashes of a few rows per table, if missing or outdated. They show if an ALTER TABLE changes values. */
   async renewSamples(): Promise<void> {
     const { session, positions } = this.#deps;
     for (const table of this.#selection.tables) {
@@ -95,13 +95,13 @@ export class Inspector {
       this.react(table, rewriteOf(widened));
   }
 
-  /** Whether the last inspection came after the end of this transaction. Its id wraps around at 32 bits. */
+  /** Whether transaction `xid` had ended when we last read the catalog. Handles the wraparound of 32-bit ids. */
   hasSeen(xid: number): boolean {
     const [any] = this.#shapes.values();
     return any !== undefined && ((xid - any.horizon) | 0) < 0;
   }
 
-  /** Handles a TRUNCATE in the WAL. It gives the table a new file, which must no longer count as a rewrite. */
+  /** Handles a TRUNCATE in the WAL, so that the table's new data file is not blamed on an ALTER TABLE. */
   async truncated(table: Table, xid: number): Promise<void> {
     const { positions } = this.#deps;
     const [{ shape }, now] = [positions.get(table.sql), this.#shapes.get(table.oid)];
@@ -110,7 +110,7 @@ export class Inspector {
     await this.#compare(table);
   }
 
-  /** Checks a table partition that has a row in the WAL. It may have come and gone between two inspections. */
+  /** Checks that the table partition of a row in the WAL is still attached, and logs all replica identity columns. */
   async requirePartition(table: Table, root: Relation, partition: Relation): Promise<void> {
     const shape = this.#shapes.get(table.oid);
     if (shape === undefined) return;
@@ -130,8 +130,9 @@ export class Inspector {
   async reached(lsn: bigint): Promise<void> {
     for (const [table, alteration] of this.pending) {
       if (lsn < alteration.lsn) continue;
-      // Wait for any open TRUNCATE. Its record would otherwise follow the rows of a new copy of the
-      // table, although it has a lower LSN.
+      // Wait for any running TRUNCATE to commit, by briefly locking the table. If we copied the
+      // table again now, the truncate event would be emitted after the copied rows despite its
+      // lower LSN.
       await this.#deps.session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE; COMMIT`);
       await this.inspect();
       if (this.pending.get(table) === alteration) await this.#decide(table, alteration, lsn);
@@ -139,9 +140,9 @@ export class Inspector {
   }
 
   /**
-   * Accepts a change of a table, or applies `onAlter`. After a type widening, a sampled row must
-   * differ in two checks, because the first difference may be an ordinary update that is still
-   * unread in the WAL.
+   * Accepts harmless DDL, or else applies the `onAlter` setting. If a column's type was widened, it
+   * checks whether sampled rows have changed their values. A row must differ in two checks, because
+   * the first difference may come from an ordinary UPDATE that we have not read from the WAL yet.
    */
   async #decide(table: Table, alteration: Pending, lsn: bigint): Promise<void> {
     const { session, positions, logger } = this.#deps;
@@ -173,7 +174,7 @@ export class Inspector {
     return parseLsn(lsn);
   }
 
-  /** Applies `onAlter`. If consumers only lack data and `lsn` is given, it may recopy the table without truncating. */
+  /** Reacts to DDL that changed rows: ignores it, copies the table again, or throws, mainly by `onAlter`. */
   react(table: Table, { cause, effect }: Alteration, lsn?: bigint): void {
     const { positions, logger } = this.#deps;
     const { onAlter, copy } = this.#selection;

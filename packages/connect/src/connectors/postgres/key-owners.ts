@@ -1,13 +1,15 @@
 /**
- * Orders the changes of a target whose key is not that of the records, such as `email` for `{"id":7}`. An address can pass from
- * one source row to another, and their partitions are not in step. The one that is behind would overwrite the new owner's row,
- * and then delete it. So a table has, for each key of the target, the source row that wrote it last, and the LSN.
+ * Protects a target table that is keyed by other columns than the records, say by `email` while the
+ * records are keyed by `id`. An email can pass from id 7 to id 8, whose records are in different
+ * partitions. If 7's partition lags, it would overwrite and then delete the row that 8 has written.
  *
- * Another row takes a key over only with an LSN that is not lower, and only the owner deletes it. A deletion need leave no trace:
- * if an earlier owner writes the key afterwards, its own deletion follows.
+ * So an extra table stores each target key's owner: the source row that last wrote it, with the
+ * LSN. Another source row may write the key only with an equal or higher LSN, and only the owner
+ * may delete it. That removes the entry too: if a former owner writes later, its deletion will
+ * follow.
  *
- * Keys are stored as hashes. Where equal values can have different texts, the server makes the hash. Unequal values may then
- * share it, so their spellings are stored too, and the server compares those.
+ * Keys are stored as hashes. For types whose equal values can have different texts, PostgreSQL
+ * computes the hash. Those hashes can collide, so the texts are stored and compared as well.
  */
 import { createHash } from 'node:crypto';
 import type { ClientLogger } from '@relevo/client';
@@ -30,7 +32,7 @@ const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
 /** Records which source row (`owner`) last wrote a target key. `spelling` has the key's texts as a JSON array. */
 type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
-/** Identifies a change's source row. Undefined without an LSN, or unless the target is keyed by other columns. */
+/** Returns a change's hashed record key and its LSN, if the target is keyed by other columns than the record. */
 export function ownerOf({ key }: Table, change: Change): Edit['owner'] {
   const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
@@ -44,10 +46,10 @@ export class KeyOwners {
   readonly #scope: readonly unknown[];
   readonly #logger: ClientLogger;
   readonly #unhashableTypes = new Set<string>();
-  /** The advice to show if the user may not create or use the table of owners. */
+  /** Set if the database user cannot create or use the `…_owners` table. The message says what SQL fixes that. */
   #advice: string | undefined;
 
-  /** Without `topicId`, the instance covers all topics of the pipeline, and supports only `clear`. */
+  /** Omit `topicId` only to call `clear`, which then deletes the entries of all the pipeline's topics. */
   constructor(
     scope: { offsetsTable: string; pipeline: string; topicId?: string },
     logger: ClientLogger,
@@ -58,7 +60,7 @@ export class KeyOwners {
     this.#scope = [scope.pipeline, scope.topicId];
   }
 
-  /** Creates the table if these changes need it. Call it in the transaction that writes them, before `feasible` and `admit`. */
+  /** Creates the `…_owners` table if the changes need it. Call it first in the transaction that writes them. */
   async prepare(session: Session, table: Table, changes: readonly Change[]): Promise<void> {
     if (!changes.some((change) => ownerOf(table, change))) return;
     const look = (): Promise<{ role: string; isUsable: boolean | null }> =>
@@ -85,9 +87,9 @@ export class KeyOwners {
   }
 
   /**
-   * Restricts the edits if the table of key owners cannot be used. A key may by now belong to
-   * another source row, so a deletion is refused, and an update that changes the key leaves its old
-   * row behind.
+   * Filters the edits if we have no access to the `…_owners` table. We then cannot tell whether a
+   * target row now belongs to another source row, so deleting is unsafe: a delete event is refused,
+   * and an update that changes the key leaves the old row in place.
    */
   feasible(edits: Edit[]): Edit[] {
     const advice = this.#advice;
@@ -101,8 +103,9 @@ export class KeyOwners {
   }
 
   /**
-   * Drops the edits of keys that another source row has since taken over. Call it in the
-   * transaction that writes the rest. A refusal is thrown, or put into `refused` by group index.
+   * Drops outdated edits: those whose target row has since been written by a different source row.
+   * Call it in the transaction that writes the edits. Errors go into `refused`, if given, or are
+   * thrown.
    */
   async admit(
     session: Session,
@@ -142,8 +145,8 @@ export class KeyOwners {
       if (isForeign && (isDeletion || BigInt(entry.lsn) < BigInt(last.lsn))) return [];
       if (isDeletion) owners.delete(id);
       else owners.set(id, entry);
-      // If the key passes to another source row, delete and insert: UPDATE cannot set identity
-      // columns.
+      // A different source row now has this target key, so identity columns may change. UPDATE
+      // cannot set those, so delete the row and insert it again.
       const replaces = isForeign && table.columns.some(({ isFixed }, at) => isFixed && texts[at]);
       return replaces ? [{ ...edit, isDeletion: true }, edit] : [edit];
     };
@@ -156,7 +159,7 @@ export class KeyOwners {
     return result;
   }
 
-  /** Deletes the pipeline's entries if this user may. The table may belong to another user's pipelines. */
+  /** Deletes this pipeline's rows from the `…_owners` table. Does nothing without the DELETE privilege. */
   async clear(session: Session): Promise<void> {
     const usable = await session.query(
       `SELECT WHERE has_table_privilege(to_regclass($1), 'DELETE')`,
@@ -211,7 +214,7 @@ export class KeyOwners {
   }
 }
 
-/** Gives entries the same id if PostgreSQL finds their keys equal. `table` must list only the `spelling` columns. */
+/** Assigns an id to each entry. Two entries get the same id if PostgreSQL considers their keys equal. */
 async function idsOf(
   session: Session,
   table: Table,

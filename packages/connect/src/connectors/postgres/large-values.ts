@@ -1,4 +1,4 @@
-/** PostgreSQL does not send a large value that an update has left unchanged. A reader that lacks the row needs it from the table. */
+/** Queries a table for large (TOAST) values, which PostgreSQL omits from an update event if they are unchanged. */
 import { describeTable } from './catalog.ts';
 import type { Layout } from './envelope.ts';
 import type { Tuple } from './pgoutput.ts';

@@ -20,7 +20,7 @@ export interface Claim {
   advance(session: Session, nextOffset: number, work: () => Promise<void>): Promise<void>;
   /** Runs `work` while no other partition of the topic writes, and commits if it returns true. */
   exclusively(session: Session, work: () => Promise<boolean>): Promise<boolean>;
-  /** Commits `work` together with the offsets of all partitions. */
+  /** Runs `work` and stores new offsets for all partitions, in one database transaction. */
   moveAll(session: Session, offsets: PartitionOffsets, work: () => Promise<void>): Promise<void>;
   readAll(session: Session): Promise<PartitionOffsets>;
 }

@@ -12,7 +12,7 @@ export function requireOutbox({ columns, sql }: Layout): void {
     throw new FatalError(`the outbox ${sql} needs the columns ${REQUIRED.join(', ')}`);
 }
 
-/** Only new rows are events, so the application may delete them at once. */
+/** Turns rows inserted into an outbox table into records. Updates and deletes of those rows are ignored. */
 export function outboxFormat({ columns }: Layout): Format {
   return ({ op, after }, _, into) => {
     if (after === null || op === 'u') return;

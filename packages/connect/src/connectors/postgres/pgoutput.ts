@@ -14,7 +14,7 @@ export interface Relation {
 
 export interface RowChange {
   readonly kind: 'row';
-  /** Debezium's letters: read by a copy, create, update, delete, truncate. */
+  /** The operation, in Debezium's codes: r = snapshot read, c = insert, u = update, d = delete, t = truncate. */
   readonly op: 'r' | 'c' | 'u' | 'd' | 't';
   readonly lsn: bigint;
   readonly oid: number;

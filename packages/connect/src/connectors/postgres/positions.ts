@@ -1,4 +1,4 @@
-/** What the source stores: a position for the log, and one under the name of each table. */
+/** The progress that the PostgreSQL source commits: one position for the WAL, and one for each table. */
 import { defined } from '@relevo/base/assert';
 import type { Shape } from './shape.ts';
 
@@ -10,18 +10,18 @@ export interface Position {
   readonly lsn: string;
   /** For the WAL: how many changes of the transaction at `lsn` were read. For a table: how many rows were copied. */
   readonly count?: number;
-  /** A transaction id. The DDL of all older transactions has been seen in the catalog and dealt with. */
+  /** The source has handled the DDL of all transactions whose ids are below this one. */
   readonly horizon?: number;
   /** The id of the table's entry in the publication. */
   readonly entry?: number | undefined;
   readonly isCopied?: boolean;
-  /** An interrupted copy goes on after this key. */
+  /** The key of the last row that was copied. An interrupted table copy resumes after it. */
   readonly lastKey?: readonly string[] | undefined;
-  /** The table's next copy replaces all its earlier records, so it begins with a truncation. */
+  /** Whether the table's records in the topic are outdated, so its next copy must begin with a truncate event. */
   readonly isStale?: boolean;
-  /** An update that commits before this LSN may be for a row that the topic's consumers never received. */
+  /** Up to this LSN, consumers may lack the row that an update refers to, so updates must include all columns. */
   readonly unknownRowsUntil?: string;
-  /** Whether keys are normalized for partitioning, so that 1.0 and 1.00 stay together. Only a new copy sets it. */
+  /** Whether keys are normalized before partitioning, so that equal keys like 1.0 and 1.00 share a partition. */
   readonly isPartitionedByValue?: boolean;
   readonly shape?: Shape | undefined;
   readonly sample?: RowSample | undefined;
@@ -31,11 +31,11 @@ export interface Position {
 export interface RowSample {
   readonly key: readonly string[];
   readonly columns: readonly string[];
-  /** A hash of the texts of `columns`, by the JSON array of the key's texts. */
+  /** Maps each sampled row's key, as a JSON array, to a hash of the row's values. */
   readonly hashes: Readonly<Record<string, string>>;
 }
 
-/** Remembers which positions the next batch must carry. */
+/** Holds the source's positions, and tracks which ones have changed and must be committed with the next batch. */
 export class Positions {
   readonly all: Map<string, Position>;
   #changed: Record<string, Position | null> = {};

@@ -1,4 +1,4 @@
-/** The publication tells PostgreSQL whose changes to send. It has the slot's name. */
+/** Manages the PostgreSQL publication, which lists the tables to replicate. It is named like the replication slot. */
 import { FatalError } from '../../errors.ts';
 import { requireRights } from './catalog.ts';
 import type { Table } from './catalog.ts';
@@ -8,7 +8,7 @@ import type { Session } from './session.ts';
 
 const NAMED_PARTITIONS_MAX = 50;
 
-/** Throws if the table cannot be published. Without a replica identity, that would block updates and deletes. */
+/** Throws if the table is unfit for logical replication, for example because it has no replica identity. */
 export async function requirePublishable(
   session: Session,
   { oid, sql, key, generated }: Table,
@@ -53,7 +53,7 @@ export async function identityWarning(
   return `these partitions lack the replica identity of ${sql}, so "before" is incomplete: ${names.join(', ')}${rest}. Run: ${statements.join('; ')}`;
 }
 
-/** Throws if a table's INHERITS children are not read. Queries show their rows, but their changes come separately. */
+/** Throws if a captured table has child tables (INHERITS) that are not captured, as we would miss their changes. */
 export async function requireChildren(
   session: Session,
   { tables, childless }: Pick<Selection, 'tables' | 'childless'>,
@@ -72,7 +72,7 @@ export async function requireChildren(
   );
 }
 
-/** Maps tables to their publication entry ids, which change on re-adding. Returns undefined without a publication. */
+/** Maps each published table to its oid in `pg_publication_rel`. Undefined if the publication does not exist. */
 export async function entriesOf(
   session: Session,
   name: string,
@@ -107,7 +107,8 @@ export async function publish(
   const statement = entries
     ? `ALTER PUBLICATION ${quoted(name)} ADD TABLE ${added}`
     : `CREATE PUBLICATION ${quoted(name)}${added && ` FOR TABLE ${added}`} WITH (publish_via_partition_root)`;
-  // Older servers miss the changes of a table that is added while a transaction writes to it.
+  // Lock out writers while adding tables to the publication. Older PostgreSQL versions lose changes
+  // if a table is added while a transaction is writing to it.
   const lock =
     entries && end === 'COMMIT'
       ? `SET LOCAL lock_timeout = '500ms'; LOCK ${added} IN SHARE MODE;`

@@ -1,4 +1,4 @@
-/** Finds the records that the server refuses. It tries them in a loop of its own, so a refusal costs no round trip. */
+/** Finds out which records PostgreSQL rejects. A PL/pgSQL loop tries them one by one, to save round trips. */
 import { messageOf } from '@relevo/base/errors';
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
@@ -14,7 +14,10 @@ const RECORD_AT_FAULT = /^(2[123]|5400[01]|P0001|42601)/;
 /** SQLSTATEs for foreign keys, unique indexes and exclusion constraints. */
 const CONFLICT = /^23(001|503|505|P01)/;
 
-/** Tries each group of statements. A DO block has no parameters or result, so a local setting carries both. */
+/**
+ * PL/pgSQL that runs each group of statements and collects the errors. A DO block has no parameters
+ * or result, so its input and output are passed in the setting `relevo.groups`.
+ */
 const LOOP = `DO $$
   DECLARE steps jsonb; step jsonb; matches bigint; outcomes json[] := '{}';
   BEGIN
@@ -51,7 +54,7 @@ export async function tryEach(
 ): Promise<(RefusedError | undefined)[]> {
   const stepOf = ({ sql, columns, edits, conflict }: Statement): object => ({
     sql: `${givenSql(columns, (at) => `ARRAY(SELECT jsonb_array_elements_text($1->${at}))`)} ${sql}`,
-    // UTF-8 replaces a lone surrogate, as it does in a parameter. The server would refuse its escape in JSON.
+    // PostgreSQL rejects JSON with a lone surrogate. A round trip through UTF-8 replaces those.
     arrays: arraysOf(table, columns, edits).map((texts) =>
       texts.map((text) => text && bufferOf(text).toString()),
     ),

@@ -10,7 +10,7 @@ export async function* replay(
   table: Table,
   read: () => AsyncIterable<readonly SinkRecord[]>,
 ): AsyncIterable<Edit[]> {
-  // A truncation is in one partition only; LSNs tell what came before it in the others.
+  // First find the LSN of the last truncate event, to skip older changes in all partitions.
   let truncatedLsn = -1n;
   for await (const records of read()) {
     const likely = records.filter(({ value }) => value && bufferOf(value).includes('"op":"t"'));

@@ -1,6 +1,7 @@
 /**
- * `ALTER id TYPE bigint` leaves the same traces in the catalog with and without `USING id * 100`. Only the rows can tell the
- * two apart. So a table's position has the hashes of a few rows, which follow the changes that are read.
+ * Detects whether an ALTER TABLE has changed values. `ALTER id TYPE bigint` looks the same in the
+ * catalog with and without `USING id * 100`. So the source stores the hashes of a few rows, keeps
+ * them up to date from the WAL, and compares them with the table after an ALTER.
  */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
@@ -72,7 +73,7 @@ export async function differingRows(
   }
   const keys = rows.map(([key]) => `(${(JSON.parse(key) as string[]).map(literal).join()})`);
   const where = `(${sample.key.map(quoted).join()}) IN (${keys.join()}) AND ${counts}`;
-  // COPY lifts the session's statement timeout, and the rollback restores it.
+  // `readHashes` turns off the statement timeout. Rolling back afterwards restores that setting.
   await session.query('BEGIN');
   const found = await readHashes(session, table, sample, where);
   await session.query('ROLLBACK');

@@ -1,7 +1,7 @@
 import type { Table } from './catalog.ts';
 import type { Format, Layout } from './envelope.ts';
 
-/** What a pipeline reads, and how. */
+/** The tables that a PostgreSQL source captures, and its settings for them. */
 export interface Selection {
   readonly tables: readonly Table[];
   /** The tables that were named with ONLY, which leaves their children out. */

@@ -25,7 +25,10 @@ export interface SessionOptions {
 /** Fixes the output formats, so that the text of a value does not depend on the server's settings. */
 const FORMATS = `SET DateStyle = ISO; SET TimeZone = UTC; SET IntervalStyle = postgres;
   SET extra_float_digits = 3; SET bytea_output = hex`;
-/** SQLSTATEs that only the user can fix: login, rights, missing objects. "Already exists" may be a workers' race. */
+/**
+ * The SQLSTATEs for which retrying cannot help: a failed login, missing rights or missing objects.
+ * "Already exists" is excluded, because two workers may have tried to create the same object.
+ */
 const NEEDS_USER = /^(0A|28|3D|3F|42(?!710|P07))/;
 /** The socket is paused when this many streamed bytes are unread. */
 const STREAM_BYTES_MAX = 128 * 1024;
@@ -55,7 +58,7 @@ export class Session {
   readonly #timeoutMs: number;
   #connected: Promise<unknown> | undefined;
 
-  /** Connects with the first query. */
+  /** Does not connect yet. The first query opens the connection. */
   constructor({ url, timeout, replication }: SessionOptions, context: ConnectorContext) {
     const config = { connectionString: url, fallback_application_name: 'relevo', replication };
     this.#client = new (driver('pg', context).Client)(config);
@@ -112,7 +115,7 @@ export class Session {
   }
 
   send(bytes: Buffer): void {
-    // The driver's types lack the method.
+    // The cast is needed because pg's type declarations omit `sendCopyFromChunk`.
     (
       this.#client.connection as Connection & { sendCopyFromChunk(bytes: Buffer): void }
     ).sendCopyFromChunk(bytes);

@@ -1,12 +1,13 @@
 /**
- * Some statements change rows without a word in the log. They leave traces in the catalog: a rewrite or a truncation gives a
- * table a new file, and each catalog row names the transaction that wrote it (xmin). This compares two states of the catalog.
+ * Detects DDL that changes rows without replication events, by comparing two snapshots of a table's
+ * catalog entries (its "shapes"). A rewrite or TRUNCATE gives the table a new data file, and each
+ * catalog row's xmin shows which transaction wrote it.
  */
 import { typeOf } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import type { Session } from './session.ts';
 
-/** How many rows to search for an old xmin, which shows that a table's new file is not from ALTER or TRUNCATE. */
+/** How many rows to check when a table has a new data file, to tell VACUUM FULL from ALTER TABLE or TRUNCATE. */
 const SAMPLE_ROWS = 10_000;
 
 export interface Shape {
@@ -14,7 +15,7 @@ export interface Shape {
   readonly horizon: number;
   /** A signature of the key's columns, with all that affects the bytes and the equality of keys. */
   readonly key: string | null;
-  /** `key` without the columns' types. Shapes stored by older releases lack it, and each column's `type`. */
+  /** Like `key`, but without the columns' types. It is missing in data stored by older releases. */
   readonly untypedKey?: string | null;
   /** The number of columns, including dropped and generated ones. */
   readonly columnCount: number;
@@ -41,7 +42,7 @@ interface Leaf {
   /** The ids of the transactions that attached this partition and its parents. */
   readonly attachedBy: readonly string[];
   readonly createdBy: string;
-  /** The ids of the transactions that last altered the relation and its indexes. None is older than `file`. */
+  /** The ids of the transactions that last changed the `pg_class` rows of this relation and its indexes. */
   readonly alteredBy: readonly string[];
 }
 
@@ -53,7 +54,7 @@ export interface Alteration {
    * nothing. `extra` and `missing` may turn out to be a TRUNCATE that is still unread in the WAL.
    */
   readonly effect: 'wrong' | 'extra' | 'missing' | 'none';
-  /** This column was rewritten with a wider type. The effect is `wrong` after all if sampled rows have changed. */
+  /** A column whose type was widened, as from integer to bigint. Its values must still be checked for changes. */
   readonly widened?: Shape['columns'][number];
 }
 
@@ -107,7 +108,7 @@ export async function shapesOf(
   return new Map(rows.map(({ oid, ...shape }) => [oid, shape]));
 }
 
-/** Returns the most severe change of rows between two shapes. If the catalog is ambiguous, it assumes the worse. */
+/** Works out how DDL between two catalog snapshots has affected a table's rows. In doubt, it assumes the worst. */
 export async function alterationOf(
   session: Session,
   table: Table,
@@ -127,9 +128,10 @@ export async function alterationOf(
   );
   if (gone) return { effect: 'wrong', cause: `the partition ${gone.name} was detached or dropped` };
 
-  // Rows are read through the table, because the user may have no rights on its partitions.
+  // Query the parent table, because the user may have no permission on the partition itself.
   const hasRow = async ({ oid }: Leaf, condition: string, limit?: number): Promise<boolean> => {
-    // The next query locks the partition before its parent, which could deadlock with a TRUNCATE.
+    // Lock the parent table first. On its own, the next query would lock the partition and then the
+    // parent, and could deadlock with a TRUNCATE, which locks them in the opposite order.
     await session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE`);
     const { bounds } = await session.one<{ bounds: string | null }>(
       'SELECT pg_get_partition_constraintdef($1) AS bounds',
@@ -147,7 +149,8 @@ export async function alterationOf(
   for (const leaf of refiled) {
     const isPartition = leaf.oid !== table.oid;
     if (!isPartition && changed === undefined) continue;
-    // VACUUM FULL and CLUSTER keep the xmin of each row, but ALTER and TRUNCATE leave no old one.
+    // If a row still has an old xmin, the new data file is from a harmless VACUUM FULL or CLUSTER.
+    // After ALTER TABLE or TRUNCATE, all rows would have a new xmin.
     if (await hasRow(leaf, `${horizonAge} BETWEEN 0 AND age(xmin) - 1`, SAMPLE_ROWS)) continue;
     const isFilled = changed !== undefined && (await hasRow(leaf, 'true'));
     if (isFilled && (altered.length > 0 || now.key === null)) return rewriteOf(changed);
@@ -156,8 +159,8 @@ export async function alterationOf(
         effect: 'wrong',
         cause: `${rewriteOf(changed).cause}, which hides whether a partition was truncated`,
       };
-    // ALTER … USING may have changed only rows that were not sampled. So a widened column outside
-    // the key counts as `missing`, which has the table copied again.
+    // Checking sample rows cannot prove that ALTER … USING left all values alone. So if the widened
+    // column is not in the key, report `missing`, which makes the source copy the table again.
     if (changed && altered.length === 0 && now.key !== null)
       widening = {
         ...rewriteOf(changed),
@@ -185,7 +188,8 @@ export async function alterationOf(
       cause: `the column "${filled.name}" was renamed, or added with values`,
     };
   for (const leaf of now.leaves.filter(({ oid }) => !leavesThen.has(oid))) {
-    // If it was attached when it was created, only that transaction's rows can lack insert events.
+    // Rows that a new partition held before it was attached have no insert events. If one
+    // transaction both created and attached it, only that transaction can have written such rows.
     const isInPlace = leaf.attachedBy.every((xid) => xid === leaf.createdBy);
     if (await hasRow(leaf, isInPlace ? `xmin = '${leaf.createdBy}'` : 'true'))
       return {

@@ -1,4 +1,4 @@
-/** PostgreSQL out: records become rows of one table, in the same transaction as their offsets. */
+/** The PostgreSQL sink. It writes records as rows of one table, and stores their offsets in the same transaction. */
 import { z } from 'zod';
 import { EarlierKeys, changeOf, changesKey, envelopeOf, keyOf } from '../../changes.ts';
 import type { Change as Row } from '../../changes.ts';
@@ -98,7 +98,8 @@ class PostgresSink implements TableSink {
 
   async open(partition: SinkPartition): Promise<TableWriter> {
     const { signal } = partition;
-    // Open on a separate connection: the main pool may all be waiting for the old writer's locks.
+    // Use a separate pool, because every connection of the main pool may be blocked on locks that
+    // the partition's previous owner still holds.
     const claim = await this.#openers.use(signal, async (session) => {
       await this.#requireWritable(session);
       await this.#offsets.prepare(session, 'COMMIT');
@@ -371,7 +372,7 @@ class PostgresSink implements TableSink {
   }
 }
 
-/** Debezium, whose `source` has a version, writes an interval as microseconds. PostgreSQL would read them as seconds. */
+/** Rejects intervals that Debezium sent as a number of microseconds, which PostgreSQL would read as seconds. */
 function refuseMicroseconds({ columns }: Table, rows: readonly Row[]): void {
   for (const { name } of columns.filter(({ typeName }) => typeName === 'interval'))
     for (const { record, row } of rows) {

@@ -1,4 +1,4 @@
-/** The replication slot makes PostgreSQL keep its log until Relevo has the changes. */
+/** Manages the replication slot, which makes PostgreSQL retain its WAL until Relevo has committed the changes. */
 import { randomBytes } from 'node:crypto';
 import { FatalError } from '../../errors.ts';
 import { parseLsn } from './pgoutput.ts';
@@ -48,8 +48,8 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
     new FatalError(
       `the slot ${name} ${why}, so changes after ${lsn} may be lost. ${BEGIN_ANEW}${more}`,
     );
-  // A restored database may have lower LSNs than the old records, and sinks order truncations by
-  // LSN.
+  // After a database restore, new LSNs can be lower than those already in the topics. Sinks compare
+  // LSNs to decide which records a truncate event removes, so the old records must go.
   const ifRestored =
     '. If the database was restored or replaced, first delete the topics and empty their targets';
   if (!slot?.confirmed) throw lost('is gone', ifRestored);
@@ -62,7 +62,7 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
     throw lost('is in an older copy of the database', ifRestored);
 }
 
-/** Begins a transaction that sees exactly the commits before the returned LSN. With `name`, keeps a slot at it. */
+/** Begins a snapshot transaction and returns its LSN. With `name`, also creates a replication slot at that LSN. */
 export async function beginSnapshot(
   replication: Session,
   name: string | undefined,

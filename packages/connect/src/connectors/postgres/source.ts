@@ -1,4 +1,4 @@
-/** PostgreSQL in: a first copy of tables, then their changes; and an outbox. */
+/** The PostgreSQL source. It copies tables and then streams their changes. It can also read an outbox table. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { onAbort } from '@relevo/client/internal';
 import { z } from 'zod';
@@ -200,7 +200,8 @@ class PostgresSource implements Source<Position> {
   verify(verification: SourceVerification): Promise<void> {
     const { tables, timeout } = this.#settings;
     if (tables.length === 0) throw new FatalError('an outbox keeps no rows to compare');
-    // For a source, the table is the truth: an extra row there is a row that the topic lacks.
+    // `compare` reports how the table differs from the topic. A source needs the opposite view, so
+    // swap the kinds: an extra row in the table is missing from the topic.
     const kinds = {
       missing: 'extra',
       extra: 'missing',

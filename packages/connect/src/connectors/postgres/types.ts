@@ -1,4 +1,4 @@
-/** Between PostgreSQL's text of a value and JSON. No value passes through a `number` or a `Date` that would change it. */
+/** Converts values between PostgreSQL's text format and JSON, without losing the precision of numbers or times. */
 import { Buffer } from 'node:buffer';
 import { RefusedError } from '../../errors.ts';
 import { bufferOf, jsonOf } from '../../values.ts';

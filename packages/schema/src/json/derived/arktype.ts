@@ -48,7 +48,10 @@ export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
   },
 };
 
-/** Removes the empty `properties` that ArkType 3 gives `object`. Once closed, it would allow only `{}`. */
+/**
+ * Removes the empty `properties` that ArkType 3 emits for the type `object`. Otherwise we would add
+ * `additionalProperties: false` to it later, and only `{}` would be valid.
+ */
 export function withOpenObjects(root: Node): string {
   for (const { raw, properties } of closableObjects(root)) {
     if (properties.size > 0 || 'patternProperties' in raw) continue;
@@ -71,8 +74,8 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
       props.length === properties.size && props.every(({ key }) => properties.has(key));
     const alike = defaulted.filter(isThis).flatMap(({ props }) => props);
     for (const key of properties.keys()) {
-      // Objects are matched to ArkType's by property names. Use a default only if all matches
-      // agree.
+      // Several ArkType objects may have the same property names as this schema. We cannot tell
+      // which is the right one, so use the property's default only if they all have the same.
       const defaults = new Set(
         alike.filter((each) => each.key === key).map((each) => each.default),
       );
@@ -80,7 +83,8 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
     }
     for (const { props } of structures.filter(isThis)) {
       for (const { key, required, value } of props) {
-        // Skip ArkType's internal copies of union branches, whose discriminator accepts any value.
+        // ArkType keeps internal copies of union branches, in which the discriminator accepts
+        // anything, even a symbol. Such a copy must not make the property optional.
         const { types, values, inPlace } = properties.get(key) ?? ANY;
         const isCopy =
           allows(value, Symbol.iterator) && (types !== ALL_TYPES || values || inPlace[0]);
@@ -94,7 +98,7 @@ function allows(type: Property['value'], value: unknown): boolean {
   try {
     return type.allows(value);
   } catch {
-    // A predicate that throws refuses the value, as it does in a send.
+    // The user's predicate threw. Count that as a rejection, as producing the value would.
     return false;
   }
 }

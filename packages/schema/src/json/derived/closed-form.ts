@@ -13,7 +13,7 @@ const RULE =
   /^(type|const|enum|required|not|if|anyOf|oneOf|propertyNames|dependencies|\w*[pP]roperties)$/;
 const MERGEABLE = ['type', 'properties', 'required', 'additionalProperties'];
 
-/** Returns the root of the closed schema. Only its `raw` is up to date: compile that to use it. */
+/** Adds `additionalProperties: false` to a schema's objects. Only the result's `raw` JSON has the change. */
 export function closedForm(text: string, compile: (text: string) => Node): Node {
   const given = compile(text);
   for (const { raw } of reachable([given])) {

@@ -1,11 +1,11 @@
-/** Libraries do not say whether a default is computed. It counts as such if two calls differ, or if it gives the present time. */
+/** Detects computed defaults, such as `() => Date.now()`, by calling them. Schema libraries do not mark them. */
 import type { JsonObject } from '../../exact-json.ts';
 import { asJson, attempt } from '../parts/part.ts';
 import { same } from '../same.ts';
 import { addNote } from './notes.ts';
 
 const PRESENT_MS = 5_000;
-/** A number below this cannot be the current time. Testing it first avoids `Date.now()`, which simulations forbid. */
+/** A time that is surely past. Lower values skip the call to `Date.now()`, which our simulation tests forbid. */
 const PAST_MS = Date.UTC(2025, 0);
 
 /** Marks the property `name` as computed if its default `make` is a function that varies or returns the time. */

@@ -7,7 +7,7 @@ import { NEVER, Node, TYPES } from '../node.ts';
 import { formatsOf } from './formats.ts';
 import { notesOf } from './notes.ts';
 
-/** Sample times at every precision, from minutes to 12 fractional digits. */
+/** Test strings for time formats: "10:00", "10:00:00", and so on up to 12 fractional digits. */
 const TIMES = [
   '',
   ':00',
@@ -82,7 +82,7 @@ export function withoutDrift(
   return result;
 }
 
-/** Says whether the writer has the reader's format, with the same options or narrower ones. */
+/** Whether both schemas check the same string format, such as datetime, and the reader's is no stricter. */
 function hasFormatOf(reader: Node, writer: Node, budget: Budget): boolean {
   if (writer.pattern?.source === reader.pattern?.source) return true;
   const written = formatsOf(writer, budget);
@@ -91,7 +91,8 @@ function hasFormatOf(reader: Node, writer: Node, budget: Budget): boolean {
   const samples = (SAMPLES.get(format) ?? []).filter((text) =>
     writer.pattern?.matches(text, budget),
   );
-  // Zod 4.5 began to demand the seconds that were optional before.
+  // Ignore samples without seconds. Zod accepted them until 4.5, and upgrading zod must not count
+  // as an incompatible schema change.
   const withSeconds = samples.filter((text) => text.includes('T10:00:00'));
   return (withSeconds.length > 0 ? withSeconds : samples).every((text) =>
     reader.pattern?.matches(text, budget),

@@ -1,4 +1,4 @@
-/** Tells which of a library's formats a pattern checks. */
+/** Recognizes the regexes that zod, Valibot and ArkType generate for string formats such as email or UUID. */
 import type { Budget } from '../budget.ts';
 import type { Node } from '../node.ts';
 import { notesOf } from './notes.ts';

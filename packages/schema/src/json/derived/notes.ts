@@ -12,15 +12,15 @@ type Note =
   | 'plain'
   /** The library's name for the format that `pattern` checks. */
   | 'format'
-  /** A keyword, or `required.NAME`, that some versions of the library state differently. */
+  /** Names a JSON Schema keyword that is generated differently depending on the schema library's version. */
   | 'varies'
   /** A property that must be set to `undefined` before parsing if the record lacks it. */
   | 'undefined'
-  /** A property whose default is computed, so that readers would disagree on a record without it. */
+  /** Names a property whose default differs at each parse, such as `Date.now()`, so records must include it. */
   | 'computed'
-  /** With the value `true`: an object in a union that refuses unknown properties, and so leaves them to later branches. */
+  /** Marks a union branch that the user declared as a strict object, which rejects unknown properties. */
   | 'strict'
-  /** A keyword that the library checks in UTF-16 units or in floating point. */
+  /** Names a keyword that the schema library checks differently from JSON Schema, as by counting an emoji twice. */
   | 'inexact';
 
 const INEXACT_KEYWORDS_MAX = 8;
@@ -55,7 +55,7 @@ function parse(comment: string): Map<string, string[]> {
     values.push(value);
     notes.set(note, values);
   }
-  // Validation searches this list for each value, so it must stay short.
+  // Limit the length of this list, because it is searched for every value that is validated.
   notes.get('inexact')?.splice(INEXACT_KEYWORDS_MAX);
   return notes;
 }

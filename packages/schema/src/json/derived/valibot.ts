@@ -1,4 +1,4 @@
-/** Options for Valibot's converter, which by itself refuses all that JSON Schema cannot say. */
+/** Configures Valibot's JSON Schema converter, which by default throws for rules that JSON Schema cannot express. */
 import { types } from 'node:util';
 import type { JsonObject } from '../../exact-json.ts';
 import { noteDefault } from './defaults.ts';

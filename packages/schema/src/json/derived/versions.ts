@@ -49,8 +49,8 @@ export function versionOfDefinition<Version extends { readonly text: string }>(
   const [plain] = notesOf(own.raw, 'plain');
   const reads = (reader: Node, writer: Node): boolean =>
     compareVersions(reader, writer, false).length === 0;
-  // A subject can hold one definition in several versions. The version that an SDK without notes
-  // would have registered is preferred, so that an upgrade keeps the schema id in a key's bytes.
+  // Several versions may match. Prefer the one that an older Relevo SDK would have registered: a
+  // key's bytes include the schema id, so another id would move keys to other partitions.
   const found =
     all.find(({ root }) => plainDigestOf(root) === plain) ??
     all.find(({ root }) => reads(own, root) && reads(root, own));
@@ -62,18 +62,18 @@ export const plainDigestOf = ({ raw }: Node): string =>
 
 const libraryOf = ({ raw }: Node): string | undefined => notesOf(raw, 'library')[0];
 
-/** Whether a schema looks derived by an older SDK, which wrote no notes: draft 7, with all objects closed. */
+/** Guesses whether an older Relevo SDK generated this schema: it is draft 7 and forbids additional properties. */
 const seemsDerived = (root: Node): boolean =>
   root.raw['$schema'] === 'http://json-schema.org/draft-07/schema#' &&
   closableObjects(root).length === 0;
 
-/** Closes an older SDK's schema by today's rules. Those SDKs merged fewer intersections, and left the rest open. */
+/** Adds `additionalProperties: false` where older Relevo SDKs left it out, namely in some intersections. */
 const reclosed = ({ raw }: Node): Node | undefined =>
   unlessInvalid(() => rootOf(exactJsonText(closedForm(exactJsonText(raw), rootOf).raw)));
 
 const rootOf = (text: string): Node => compile({ text, imports: [] }, { compilePattern }).root;
 
-/** Returns undefined for a schema that does not compile alone, as with references. No SDK has derived it. */
+/** Returns the result of `make`, or undefined if it throws a `SchemaError`. */
 function unlessInvalid(make: () => Node): Node | undefined {
   try {
     return make();

@@ -40,7 +40,7 @@ export interface ZodOverride {
 }
 
 const NOT_JSON = /^(bigint|symbol|date|nan|custom|function|transform|map|set)$/;
-/** Zod checks these formats with code. Its own patterns lack forms such as `::ffff:1.2.3.4`. */
+/** Replacements for zod's IPv6 patterns, which reject addresses that zod itself accepts, like `::ffff:1.2.3.4`. */
 const WIDER_PATTERNS = new Map([
   ['ipv6', '^[\\dA-Fa-f]*:[\\d.:A-Fa-f]+$'],
   ['cidrv6', '^[\\dA-Fa-f]*:[\\d.:A-Fa-f]+/\\d{1,3}$'],
@@ -82,7 +82,7 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
     const holder = holders[index];
     if (typeof holder?.['pattern'] !== 'string') continue;
     if (/[ims]/.test(pattern?.flags ?? '')) {
-      // JSON Schema has no flags, so only the program can check this pattern.
+      // JSON Schema has no regex flags, so omit the pattern. Zod still checks it in the client.
       delete holder['pattern'];
       continue;
     }
@@ -91,7 +91,8 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
       addNote(holder, 'varies', 'pattern');
     }
     if (/^(regex|includes|starts_with|ends_with)$/.test(format)) continue;
-    // A custom pattern gets no format note, so that versions are compared by its text.
+    // Rebuild the check with zod's default pattern. If the user's pattern differs, do not label it
+    // as a standard format, or a change to it would pass the compatibility check.
     const usual = new constr({
       ...def,
       pattern: undefined,
@@ -163,7 +164,7 @@ function stateKeys({ keyType, valueType, mode, partial }: Definition, json: Json
   addNote(json, 'varies', 'required');
 }
 
-/** Lists a type and the types that it wraps, down to those that decide whether a value may be missing. */
+/** Lists a zod type and all types that it wraps through `catch`, `pipe`, `nullable`, `readonly` or a union. */
 function layersOf(type: Zod): Zod[] {
   const { def } = type._zod;
   if (!/^(catch|pipe|nullable|readonly|union)$/.test(def.type ?? '')) return [type];

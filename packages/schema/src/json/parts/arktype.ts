@@ -11,7 +11,7 @@ export interface ArkNode {
   readonly pipe: (...stages: Stage[]) => ArkNode;
   readonly branches: readonly ArkNode[];
   readonly resolution: ArkNode;
-  /** ArkType 2 has the input of a morph in `in`, and ArkType 3 as the first of `morphs`. */
+  /** The stages of a transform ("morph"). Its input type is `in` in ArkType 2, and `morphs[0]` in ArkType 3. */
   readonly inner: { readonly in?: ArkNode; readonly morphs: readonly Stage[] };
   readonly structure?: Structure;
 }

@@ -1,7 +1,7 @@
 /**
- * A `Part` is a subschema of zod, Valibot or ArkType behind a common interface. It is needed
- * because Standard Schema can only parse a whole value, which does not show what each default or
- * transform did.
+ * Defines `Part`, a common interface to the subschemas of zod, Valibot and ArkType. It lets us run
+ * one field's default or transform on its own. The Standard Schema interface, which these libraries
+ * share, can only parse a whole value.
  */
 import { setOwn } from '../../exact-json.ts';
 import { PayloadError } from '../../schema.ts';
@@ -18,7 +18,7 @@ export type Shape =
   | Wrapper
   | { readonly kind: 'union'; readonly optionsFor: (value: unknown) => readonly Part[] }
   | { readonly kind: 'intersection'; readonly sides: readonly Part[] }
-  /** A transform: a user's function, or the schema `next`, gets the result of `inner`. */
+  /** A transform. `inner` parses the value, and the result goes to the schema `next` or to a user's function. */
   | { readonly kind: 'pipe'; readonly inner: Part; readonly next?: Part | undefined };
 
 /** An object, record, array or tuple. */
@@ -35,9 +35,9 @@ interface Wrapper {
   readonly inner: Part;
   /** Whether the wrapper handles this value itself, such as `undefined`, without passing it to `inner`. */
   readonly intercepts?: (value: unknown) => boolean;
-  /** Makes the default for a value for which `intercepts` is true. */
+  /** Returns the default that replaces a missing value, if this type has one. */
   readonly makeDefault?: (() => unknown) | undefined;
-  /** Whether the default is the result itself, and does not pass through `inner`. */
+  /** Whether the default is used as it is (zod's `default`), instead of being parsed first (zod's `prefault`). */
   readonly isOutput?: boolean;
 }
 
@@ -48,7 +48,7 @@ interface PartOptions {
   readonly run: (value: unknown) => unknown;
   /** Returns the part's structure. It is called lazily, because a schema can contain itself. */
   readonly shape: () => Shape;
-  /** Turns an output into an input, if the library has codecs. */
+  /** Converts a parsed value back to its input, for two-way transforms such as `z.codec`. */
   readonly reverse?: (output: unknown) => unknown;
 }
 
@@ -131,7 +131,7 @@ export function attempt(convert: (value: unknown) => unknown, value: unknown): u
   try {
     return convert(value);
   } catch {
-    // Subschemas are probed with values that may not fit. The whole schema reports real errors.
+    // Failures are expected, because callers use this to try out values that may not fit.
     return INVALID;
   }
 }

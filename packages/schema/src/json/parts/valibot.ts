@@ -31,7 +31,7 @@ const INTERCEPTED: Record<string, readonly unknown[]> = {
 };
 const MAY_BE_ABSENT = ['optional', 'exact_optional', 'nullish'];
 
-/** `toStandardJsonSchema` hides the Valibot schema, so this captures it through the JSON Schema converter's hooks. */
+/** Recovers the Valibot schema that `toStandardJsonSchema` has wrapped, via the JSON Schema converter's callbacks. */
 export function valibotPart({ '~standard': standard }: StandardSchema): Part {
   let items: ValibotNode[] = [];
   const onSchema = (seen: { valibotSchema: ValibotNode }): void => {
@@ -63,7 +63,7 @@ const runnerOf = (items: readonly ValibotNode[]) => (value: unknown) =>
 
 const partOf: (node: ValibotNode) => Part = cachedParts((node) => {
   const options = { run: runnerOf([node]), shape: () => shapeOf(node) };
-  // Records and fallbacks count as transforms, because they can change more than their members.
+  // Treat `v.record` and `v.fallback` as transforms: they can change keys or replace the value.
   return node.fallback !== undefined || node.type === 'record'
     ? { ...options, shape: () => ({ kind: 'pipe', inner: new Part(options) }) }
     : options;

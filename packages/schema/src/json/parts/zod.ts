@@ -99,7 +99,7 @@ function shapeOf(node: ZodNode): Shape {
         intercepts: (value) => value === null,
       };
     case 'optional': {
-      // A default inside an optional type still applies.
+      // Ask zod, because `z.string().default('x').optional()` still turns undefined into 'x'.
       const staysAbsent = zodPart(node).run(undefined) === undefined;
       const intercepts = (value: unknown): boolean => staysAbsent && value === undefined;
       return { kind: 'wrapper', inner: zodPart(def.innerType), intercepts };
