@@ -32,7 +32,7 @@ export async function* readBackup(
   const reading: Promise<Uint8Array>[] = [];
   for await (const { extent } of blocksOf(objects, backup, from)) {
     const read = objects.read(extent).then((bytes) => sliceBatches(bytes, from));
-    // Avoid an unhandled rejection: the error is thrown when this read is yielded.
+    // Avoid an unhandled rejection. The caller still gets the error when it reaches this block.
     read.catch(() => undefined);
     if (reading.push(read) === READ_AHEAD) yield* reading.splice(0, 1);
   }

@@ -1,6 +1,7 @@
 /**
- * Reads and writes the few objects that have well-known keys in the object store, such as the heads
- * of restore points. Starting from these, a cluster without metadata can find all other objects.
+ * Reads and writes the objects that are stored under well-known keys, such as the root object
+ * ("head") of each restore point. They let a cluster find its backups even if it has lost its
+ * metadata.
  */
 import { ByteReader, ByteWriter, utf8Encode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
@@ -33,11 +34,11 @@ const FORMAT = 1;
  * restore point for a complete backup.
  */
 const PARTIAL_FORMAT = 2;
-/** Size of the prefix of a stored head or heartbeat: the format version and the checksum. */
+/** Size of the format version (1 byte) and the CRC (4 bytes) that precede an encoded object. */
 const PREFIX_BYTES = 5;
 const PIN_LISTINGS_MAX = 5;
 
-/** Tells whether the object store has a marker object, such as `erased/TOPIC`, for this topic. */
+/** Tells whether a topic has a certain flag, such as "erased from backups", in the object store. */
 export type TopicMarks = (topicId: string) => boolean;
 
 export type PointSummary = RestorePoint;
@@ -66,8 +67,8 @@ export class Catalog {
   }
 
   /**
-   * Rejects unless this node's object store is the one in which its cluster is registered.
-   * Otherwise the other nodes could not read its uploads.
+   * Rejects if this node's object store lacks the cluster's registration object. The node then uses
+   * a different store than the other nodes, which could not read its uploads.
    */
   async checkRegistered(generation: string): Promise<void> {
     if ((await this.#objects.find(CLUSTERS + generation)) !== undefined) return;
@@ -131,14 +132,16 @@ export class Catalog {
   }
 
   /**
-   * Writes a pin, which keeps another cluster from garbage-collecting the objects of its restore
-   * point. Returns false if the point has expired. This is safe in a race: the owning cluster
-   * unpublishes a point before it lists the pins, and this method pins before it checks that the
-   * point is published. So at least one side sees the other's change.
+   * Writes a pin: an object that stops the source cluster from deleting the data of a restore point
+   * that this cluster restores from. Returns false if the restore point has already expired.
+   *
+   * This method writes the pin first, and then checks that the restore point is still published.
+   * The source cluster unpublishes first, and then looks for pins. So in a race, at least one side
+   * sees the other's change.
    */
   async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
-    // Write the pin twice. If a single copy were lost, the source cluster could garbage-collect
-    // records that this cluster has restored and still reads from the source's objects.
+    // The pin stops the source cluster from deleting records that this cluster has restored and
+    // still reads. Write two copies, so that losing one does not end that protection.
     await Promise.all([this.putPin(scope, head, random), this.putPin(scope, head, random)]);
     return (await this.published(head.point.generation, head.point.id)) !== undefined;
   }
@@ -171,9 +174,9 @@ export class Catalog {
         if (isLost(error)) return error;
         throw error;
       });
-      // A pin protects a restore point from garbage collection. If a pin was removed after the
-      // listing, list again instead of skipping it. A cluster that was restored from the pin's owner may
-      // have added its own pin meanwhile, and the listing would lack that new pin.
+      // This pin (a restored cluster's claim on backup data) was deleted after the pins were
+      // listed. Another cluster may have claimed the same data meanwhile, with a new pin that the
+      // listing lacks. So return undefined, which makes the caller list the pins again.
       if (head === undefined) return undefined;
       pins.set(PINS + name, head);
     }
@@ -191,7 +194,7 @@ export class Catalog {
     return this.#topicMarks(erasedFolder(generation));
   }
 
-  /** Permanently records that a restored cluster no longer needs this topic's data in its source backup. */
+  /** Records that a cluster no longer needs this topic from the backup that it was restored from. */
   markUnpinned(generation: string, topicId: string): Promise<void> {
     return this.#markTopic(unpinnedFolder(generation), topicId);
   }
@@ -221,8 +224,9 @@ export class Catalog {
   }
 
   /**
-   * Lists the keys of a cluster's heartbeat objects, newest first. They are sorted by garbage
-   * collection round first and by timestamp second, because clocks may be wrong.
+   * Lists the keys of the objects that a cluster writes to show that it is alive, newest first.
+   * Clocks may be wrong, so the keys are sorted by the number of the garbage collection round in
+   * which they were written, and only then by timestamp.
    */
   async heartbeatKeys(generation: string): Promise<string[]> {
     const folder = heartbeatsFolder(generation);

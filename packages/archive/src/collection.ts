@@ -50,14 +50,10 @@ const ERASED_AT_ONCE = 4;
  * object store. They must be read from the metadata after the collection has begun.
  */
 export interface Roots extends Scope {
-  /**
-   * The id of the restore point that this cluster was restored from, or empty. If the cluster has
-   * pinned (protected from collection) other restore points, those pins are left from failed
-   * restores.
-   */
+  /** The id of the restore point that this cluster was restored from; empty if there is none. */
   readonly restoredFrom: string;
   readonly pointers: readonly Pointer[];
-  /** Where the root of each restore point in the cluster metadata is stored, oldest first. */
+  /** The location in the object store of each of this cluster's restore points, oldest first. */
   readonly points: readonly (Extent | undefined)[];
   /** Restore points that are published in the object store, but are not in the cluster metadata. */
   readonly strays: readonly Head[];
@@ -66,8 +62,9 @@ export interface Roots extends Scope {
   /** Whether the cluster has this topic. A deleted topic counts while it can still be restored. */
   readonly hasTopic: (topicId: string) => boolean;
   /**
-   * Whether erasing a topic overwrites objects that it shares with other topics, instead of writing
-   * cleaned copies under new keys. Older Relevo versions would not find such copies.
+   * How a topic's records are erased from an object that also holds other topics. If true, the
+   * object is overwritten. If false, it is replaced by a copy under a new key, which older Relevo
+   * versions cannot find.
    */
   readonly erasesInPlace: boolean;
 }
@@ -91,10 +88,11 @@ export interface Collected {
 }
 
 /**
- * Deletes the objects that nothing refers to. `erased` lists the topics that were just marked for
- * erasure from all backups. Their records are removed at once, even from objects that they share
- * with other topics. An erasure also covers all permanently deleted topics that no restore point
- * holds, because they can no longer be identified by name.
+ * Deletes the objects in the object store that nothing refers to.
+ *
+ * `erased` lists topics that must disappear from all backups now. Their records are also removed
+ * from objects that hold other topics too. If `erased` is given, the same is done for all
+ * permanently deleted topics that are in no restore point, because a user can no longer name them.
  */
 export const collectGarbage = (
   deps: CollectionDeps,
@@ -146,9 +144,9 @@ class Collection {
   }
 
   /**
-   * Deletes a decommissioned cluster's restore points, and then its pins (which protect other
-   * clusters' restore points). Call it before the mark phase lists the pins. A concurrent restore
-   * then either finds its restore point gone, or has its pin seen; see `Catalog.pin`.
+   * Deletes a decommissioned cluster's restore points, and then its pins (its claims on other
+   * clusters' backups). Call it before garbage collection determines which objects are in use. A
+   * concurrent restore then either fails, or is noticed and keeps its objects; see `Catalog.pin`.
    */
   async #unregister(folder: string): Promise<void> {
     const objects = this.#objects;
@@ -160,9 +158,9 @@ class Collection {
   }
 
   /**
-   * The mark phase: finds all objects in use. Returns the keys of this cluster's obsolete pins (a
-   * pin protects another cluster's restore point). This cluster's pins protect nothing in its own
-   * folder, so they are followed only if other clusters' folders (`released`) will be swept too.
+   * The mark phase of garbage collection: finds all objects in use. `released` lists the folders of
+   * decommissioned clusters, which will be swept too. Returns the keys of the pins (claims on other
+   * clusters' backups) that this cluster no longer needs.
    */
   async #mark(
     isErased: (topicId: string) => boolean,
@@ -186,9 +184,9 @@ class Collection {
     const unpinned = new Map<string, TopicMarks>();
     for (const owner of new Set([...pins.keys()].map(ownerOfPin)))
       unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
-    // List the pins (which protect restore points from collection) again. Cluster B may have been
-    // restored from cluster A just before A declared a topic unneeded. B still needs that topic,
-    // and only a listing made after reading A's declaration is sure to include B's pin.
+    // List the pins (restored clusters' claims on backup data) again. Suppose that cluster B was
+    // restored from cluster A after the first listing, and A then gave up its claim on a topic.
+    // Without B's new pin, that topic's data would look unused and be deleted.
     if (pins.size > 0) pins = await this.#catalog.pins();
     for (const [key, head] of pins) {
       const isOwn = ownerOfPin(key) === generation;
@@ -206,9 +204,8 @@ class Collection {
 
   /**
    * Tells other clusters which topics this cluster no longer needs from `source`, the restore point
-   * that it was restored from. These are deleted topics whose records none of its partitions or
-   * restore points use. Call it before `Reachable.addPin`, which would mark those records as in
-   * use.
+   * that it was restored from. A topic is unneeded if it is deleted here, and none of its records
+   * is marked as in use. So call this before `Reachable.addPin` marks everything in `source`.
    */
   async #unpinTopics(
     source: Head,
@@ -226,20 +223,22 @@ class Collection {
           continue;
         await this.#catalog.markUnpinned(generation, topicId);
       }
-      // A decommissioned source cluster cannot mark the topic as erased, so do that on its behalf.
-      // The marker also stops older Relevo versions from reporting the deleted objects as damage.
+      // If the cluster that made the backup is decommissioned, record the topic's erasure on its
+      // behalf. Otherwise older Relevo versions would report the deleted objects as damage.
       if (released.includes(folder)) await this.#catalog.markErased(folder, topicId);
     }
   }
 
   /**
-   * Keeps two copies of the pin that protects this cluster's source restore point from garbage
-   * collection. Returns the keys of this cluster's other pins, which can be deleted.
+   * A pin is an object that protects a restore point from garbage collection. Makes sure that the
+   * restore point which this cluster was restored from has two pins. Returns the keys of this
+   * cluster's other pins, which can be deleted.
    */
   async #renewPins(own: ReadonlyMap<string, Head | StoreError>): Promise<string[]> {
     const [head, ...copies] = [...own.values()].filter((pin) => this.#isSource(pin));
-    // No intact pin protects the restore point that this cluster came from. Keep the damaged pins:
-    // other clusters that see one do not delete any object that it might protect.
+    // A pin protects a restore point from deletion, and no readable pin names the restore point
+    // that this cluster came from. Keep the unreadable pins: they still protect it, because other
+    // clusters keep every object that an unreadable pin might refer to.
     if (head === undefined)
       return [...own].flatMap(([key, pin]) => (pin instanceof StoreError ? [] : key));
     if (copies.length === 0)
@@ -269,8 +268,8 @@ class Collection {
       );
     const sweep = async ({ key }: { readonly key: string }): Promise<void> => {
       const original = originalKey(key);
-      // Keep the newest heartbeat, and all objects whose key has no garbage collection round, such
-      // as the roots of restore points and the markers of erased topics.
+      // Keep the cluster's newest heartbeat object. Also keep objects with fixed keys (no random
+      // suffix), such as the root objects of restore points.
       if (key === lastHeartbeat || stampOf(original) === undefined) return;
       const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
       const isGone = goneTopic !== undefined;
@@ -288,8 +287,8 @@ class Collection {
   }
 
   async #sweepReleased(folder: string): Promise<void> {
-    // While any object in this folder is in use, keep the folder's `erased/` markers. They show
-    // that a topic's objects were deleted on purpose, and not lost.
+    // The objects in `erased/` record which topics were deleted on purpose, so that those are not
+    // reported as lost. Keep them as long as any object of this decommissioned cluster is in use.
     const isPinned = this.#reachable.generations.has(folder);
     let isEmpty = true;
     for await (const page of this.#objects.list(`${folder}/`)) {
@@ -303,14 +302,15 @@ class Collection {
     if (isEmpty) await this.#attempt(this.#delete(RELEASED + folder));
   }
 
-  /** Zeroes the unneeded records of erased topics in a decommissioned cluster's object that is still in use. */
+  /** Overwrites the records of erased topics with zeros, in an object of a decommissioned cluster. */
   async #redactReleased(key: string): Promise<void> {
     const reachable = this.#reachable;
     const original = originalKey(key);
     if (reachable.unpinned.size === 0 || !reachable.has(original)) return;
     if (reachable.mayHave(original, false)) return;
-    // The cleaned copy of an object is normally numbered by the garbage collection round. But any
-    // cluster may clean this object, and each counts its own rounds. So use the last number plus 1.
+    // Each rewritten copy of an object needs a higher number than the previous copy. Normally that
+    // is the cluster's count of garbage collections. But several clusters, with different counts,
+    // may rewrite this object. So add 1 to the previous copy's number.
     const round = key === original ? 0 : Number(key.slice(redactedFolder(original).length)) + 1;
     const isErased = ({ topicId, position }: TailBlock): boolean =>
       reachable.unpinned.has(topicId) && !reachable.borrowed.has(idOf({ key: original, position }));
@@ -332,7 +332,8 @@ class Collection {
 
   /**
    * Returns the byte ranges of an object that are in use, as a map from position to length. Returns
-   * undefined if an unreadable object or an unfinished restore point may use further ranges.
+   * undefined if that is uncertain, because the object is new or an unreadable index may refer to
+   * it.
    */
   #partsInUse(key: string): ReadonlyMap<number, number> | undefined {
     const isNew = (stampOf(key)?.round ?? Infinity) >= this.#roots.round;

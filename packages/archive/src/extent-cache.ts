@@ -39,7 +39,7 @@ export class ExtentCache<Value extends object> {
   #unreadBytes = 0;
   #pause: Promise<void> | undefined;
 
-  /** `bytesMax` limits the size of the cache, but a single extent may exceed it. */
+  /** `bytesMax` limits the total size of the cache. It is exceeded only if a single entry is larger. */
   constructor(bytesMax: number, deps: ExtentCacheDeps<Value>) {
     this.#bytesMax = bytesMax;
     this.#deps = deps;
@@ -54,7 +54,7 @@ export class ExtentCache<Value extends object> {
     return this.#find(idOf(extent)) !== undefined;
   }
 
-  /** Returns the cached value, or starts to load it. Throws if the load has just failed. */
+  /** Returns the cached value, or `Loading` if it must be downloaded first. Rethrows a recent download error. */
   peek(extent: Extent): Value | Loading {
     const id = idOf(extent);
     const entry = this.#find(id) ?? this.#load(extent, this.#bytesMax);

@@ -11,10 +11,10 @@ import { CLUSTERS, PINS, RELEASED, ownerOfPin, pointsFolder } from './keys.ts';
 import { unlessLost } from './objects.ts';
 import type { Objects } from './objects.ts';
 
-/** A cluster of an older version writes no heartbeats. It counts as alive this long after its last restore point. */
+/** A cluster that writes no heartbeats is assumed to be running for this long after its last backup. */
 const POINT_LIFE_MS = 24 * 3_600_000;
 
-/** The cluster that is inspecting the object store: the name of its own folder, and its current time. */
+/** The cluster that is listing the object store. `generation` is the name of its own folder there. */
 export interface Viewer {
   readonly generation: string;
   readonly nowMs: number;
@@ -24,7 +24,7 @@ interface Survey {
   readonly folder: ClusterFolder;
   readonly hasHeartbeat: boolean;
   readonly aliveUntilMs: number;
-  /** The cluster's newest restore point, and those of other clusters that it protects from garbage collection. */
+  /** The cluster's newest restore point, plus any restore point that the cluster was restored from. */
   readonly heads: readonly Head[];
   /** The folder names of the clusters that protect one of this cluster's restore points from deletion. */
   readonly pinnedBy: readonly string[];
@@ -34,12 +34,12 @@ export async function listFolders(objects: Objects, viewer: Viewer): Promise<Clu
   const folders: ClusterFolder[] = [];
   for (const generation of await generationsIn(objects))
     folders.push((await survey(objects, generation, viewer)).folder);
-  // List again: garbage collection may have deleted a decommissioned cluster's folder meanwhile.
+  // Leave out the folders that garbage collection has deleted while the loop above was running.
   const present = await generationsIn(objects);
   return folders.filter(({ generation }) => present.includes(generation));
 }
 
-/** Lists the topics that deleting a cluster's folder would affect. Rejects if that cluster seems to be alive. */
+/** Previews the deletion of another cluster's backups. Rejects if that cluster seems to be running. */
 export async function planRelease(
   objects: Objects,
   generation: string,
@@ -80,9 +80,9 @@ export async function planRelease(
 }
 
 /**
- * Finds the other folders in the object store that may hold or use this cluster's records. They
- * belong to clusters that it was restored from or into, or to itself before a reset. They are
- * recognised by having the same cluster id, or some of the same topic ids.
+ * Finds the other folders in the object store that may hold or use this cluster's records, for
+ * example that of a cluster restored from this one. A folder counts if it has this cluster's id, or
+ * some of its topic ids.
  */
 export async function relatedFolders(
   objects: Objects,
@@ -99,7 +99,7 @@ export async function relatedFolders(
       .filter(({ owner, head }) => owner === other || head.point.generation === other)
       .map(({ head }) => head);
     const ids = await objects.names(pointsFolder(other));
-    // Check the oldest restore point as well as the newest: it may have a topic deleted since.
+    // Check the oldest restore point too, because it may contain a topic that was deleted later.
     for (const id of new Set([...ids.slice(0, 1), ...ids.slice(-1)])) {
       const head = await catalog.published(other, id);
       if (head !== undefined) heads.push(head);
@@ -143,8 +143,9 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
   const last = await unlessLost(catalog.published(generation, ids.at(-1) ?? 'none'));
   const lastPointMs = last?.point.timeMs ?? 0;
   const heartbeat = await catalog.lastHeartbeat(generation);
-  // Ignore a heartbeat that expired before the newest restore point was made. The cluster was still
-  // running then, under a controller that writes no heartbeats.
+  // If the cluster made a restore point after its last heartbeat had expired, it runs a version
+  // that writes no heartbeats. The expired heartbeat then does not show that the cluster has
+  // stopped.
   const isCurrent = heartbeat !== undefined && heartbeat.aliveUntilMs >= lastPointMs;
   const aliveUntilMs = isCurrent ? heartbeat.aliveUntilMs : lastPointMs + POINT_LIFE_MS;
   const released = await objects.find(RELEASED + generation);

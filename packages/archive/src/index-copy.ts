@@ -15,7 +15,11 @@ export const encodeIndexCopy = (position: number, parts: readonly Uint8Array[]):
   ...parts,
 ];
 
-/** Cuts `extent` out of the copy of an object's index, without a CRC check. Undefined if it precedes the index. */
+/**
+ * `copy` is a backup of the index at the end of an object. Returns the bytes that the original
+ * object has at `extent`, or undefined if that range starts before the index. Does not check the
+ * CRC.
+ */
 export function partOfIndexCopy(copy: Uint8Array, extent: Extent): Uint8Array | undefined {
   if (copy.length < PREFIX_BYTES) return undefined;
   const from = PREFIX_BYTES + extent.position - new ByteReader(copy).int32();

@@ -36,11 +36,11 @@ export const ownerOfPin = (key: string): string => key.slice(PINS.length, key.in
 /** Given the key of an object with uploaded records, returns the key of the backup copy of its index pages. */
 export const indexCopyKey = (key: string): string => key.replace('/ranges/', '/indexes/');
 
-/** The folder for extra copies of the index page at byte `position` of an object, written if a copy is lost. */
+/** The folder for spare copies of the index page that starts at byte `position` of the object `key`. */
 export const sparesFolder = (key: string, position: number): string =>
   `${indexCopyKey(key)}-spare-${position}/`;
 
-/** The folder for cleaned copies of a multi-topic object, in which the records of erased topics are zeroed. */
+/** The folder for copies of the object `key` in which the records of erased topics are replaced by zeros. */
 export const redactedFolder = (key: string): string => `${key.replace('/tails/', '/redacted/')}/`;
 
 /** Maps the key of a copy in `indexes/` or `redacted/` to the original object's key. Other keys are unchanged. */
@@ -80,13 +80,13 @@ export function rangeKey(
   return uniqueKey(`${folder}/${at.offset}-${at.leaderEpoch}`, scope, random);
 }
 
-/** The offset at which the object with a key from `rangeKey` begins. */
+/** Parses the first record offset from the key of an object with uploaded records. */
 export const firstOffsetOf = (key: string): number =>
   Number.parseInt(key.slice(key.lastIndexOf('/') + 1), 10);
 
 /**
- * Parses the garbage collection round and the random number at the end of a key from `uniqueKey`.
- * Returns undefined for other keys: somebody else has put the object there.
+ * Parses the `-ROUND-RANDOM` suffix of an object key. ROUND is the number of the garbage collection
+ * round in which the upload began. Returns undefined if the key has no such suffix.
  */
 export function stampOf(key: string): { round: number; random: number } | undefined {
   const [, round, random] = /-(\d+)-([\da-f]{12})$/.exec(key) ?? [];

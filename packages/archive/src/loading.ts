@@ -8,7 +8,7 @@ export class Loading {
   }
 }
 
-/** Repeats a lookup until it returns a value or throws. */
+/** Calls `lookUp` until it returns a value. Whenever it returns `Loading`, waits for that download. */
 export async function untilLoaded<Value extends object>(
   lookUp: () => Value | Loading,
 ): Promise<Value> {

@@ -19,9 +19,9 @@ import { sliceBatches } from './remote-logs.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
 /**
- * Returns the root of a manifest (index of uploaded records) cut off at offset `upTo`, so that
- * uploads can resume there. It has no producer snapshot. An unreadable index page stays listed, in
- * case an operator restores its object.
+ * Truncates a partition's manifest (index of uploaded records) at offset `upTo`, so that uploads
+ * can resume there. Returns the new root page, without a producer snapshot. References to
+ * unreadable index pages are kept, because an operator may still recover those pages.
  */
 export async function truncatedRoot(
   objects: Objects,
@@ -55,14 +55,14 @@ export async function truncatedRoot(
   };
 }
 
-/** The part of a manifest (index of uploaded records) from `startOffset` on, with its producer snapshot. */
+/** The index of a partition's uploaded records from `startOffset` on, and the encoded producer state. */
 export interface ManifestRest {
   readonly startOffset: number;
   readonly root: Manifest;
   readonly producers: Uint8Array;
 }
 
-/** Returns the index of the partition's uploads that start at or after offset `from`; undefined if none do. */
+/** Returns the part of a partition's manifest that lists the uploads starting at or after offset `from`. */
 export async function restOf(
   objects: Objects,
   { manifest }: RemoteLog,
@@ -84,7 +84,7 @@ export async function restOf(
   return { startOffset: entries[0].startOffset, root: { ...root, entries }, producers };
 }
 
-/** Concatenates two indexes of uploaded records, the log's and then `rest`, into a new object without records. */
+/** Builds an object with a new manifest, which lists the log's uploads followed by those in `rest`. */
 export async function joinedWith(
   objects: Objects,
   { manifest }: RemoteLog,
@@ -101,9 +101,9 @@ export async function joinedWith(
 }
 
 /**
- * If a partition's uploaded producer snapshot is missing or damaged, builds a new manifest root
- * without it; otherwise returns undefined. A restore would fail on the lost snapshot. With the new
- * root, it starts with empty producer state instead.
+ * Repairs a partition's manifest (index of uploaded records) whose producer snapshot is missing or
+ * damaged, by removing the reference to the snapshot. A restore then starts with empty producer
+ * state instead of failing. Returns undefined if no such repair is needed.
  */
 export async function withoutLostProducers(
   objects: Objects,
@@ -116,8 +116,8 @@ export async function withoutLostProducers(
 }
 
 /**
- * Copies `first`, a partition's oldest upload, to a new object, leaving out the batches below the
- * log start offset. The new manifest (index of uploads) no longer refers to the old object.
+ * Copies `first`, a partition's oldest uploaded offset range, to a new object without the batches
+ * below the log start offset. The old object can then be garbage-collected.
  */
 export async function trimFirstRange(
   objects: Objects,
@@ -149,7 +149,7 @@ export async function trimFirstRange(
 export interface RewoundManifest extends FinishedRange {
   readonly lastEpoch: number;
   readonly bytes: number;
-  /** False if the truncated log may lack records: its last batches are lost, or it was compacted past its new end. */
+  /** False if damage or compaction may have removed records that the truncated log should contain. */
   readonly isWhole: boolean;
 }
 

@@ -28,9 +28,9 @@ export const bytesOf = (entries: readonly { readonly bytes: number }[]): number 
   entries.reduce((sum, { bytes }) => sum + bytes, 0);
 
 /**
- * Appends one uploaded offset range, made of `blocks`, to a partition's manifest tree, and returns
- * the new root entries. New index pages are written into `object`, the range's own object, which
- * must be kept as long as those pages anyway.
+ * Adds an uploaded offset range to a partition's manifest, a tree of index pages. `blocks`
+ * describes the range's batches. Writes the new pages into `object`, and returns the entries of the
+ * new root.
  */
 export function withRange(
   root: readonly ManifestEntry[],
@@ -61,8 +61,8 @@ function addPage(entries: readonly ManifestEntry[], object: ObjectBuilder): Mani
 }
 
 /**
- * Yields the manifest entries that end above offset `from`, in order. If `opens` returns true for a
- * page, its children are visited in its place.
+ * Walks the manifest tree in offset order, and yields the entries that end above offset `from`.
+ * Descends into an inner entry if `opens` returns true for it; otherwise yields that entry itself.
  */
 export async function* walk(
   read: ReadPage,

@@ -115,7 +115,7 @@ export class Objects {
     return codec.decode(await this.read(extent));
   }
 
-  /** Index pages are stored redundantly. Returns the page's bytes if only one intact copy is left, else undefined. */
+  /** Returns an index page's bytes if exactly one of its stored copies is intact; otherwise undefined. */
   async onlyCopyOf(page: Extent): Promise<Uint8Array | undefined> {
     let only = await unlessLost(this.#readExtent(page));
     for await (const bytes of this.#copiesOfPage(page)) {
@@ -136,7 +136,7 @@ export class Objects {
     }
   }
 
-  /** The sorted names in a small folder. */
+  /** Lists a folder of the object store, sorted by name. The whole listing is held in memory. */
   async names(folder: string): Promise<string[]> {
     const names: string[] = [];
     for await (const page of this.list(folder))
@@ -177,7 +177,7 @@ export class Objects {
     return undefined;
   }
 
-  /** Yields the backup copies of an index page that match its CRC. The original is not included. */
+  /** Yields each intact backup copy of an index page. */
   async *#copiesOfPage(page: Extent): AsyncGenerator<Uint8Array> {
     const copy = await this.find(indexCopyKey(page.key));
     const bytes = copy && partOfIndexCopy(copy, page);
@@ -208,7 +208,7 @@ export class Objects {
       this.#requests[operation].add(1);
       return await send(this.#store);
     } catch (error) {
-      // Leave NOT_FOUND out of the error metric here: `read` counts it if no backup copy exists.
+      // Do not count NOT_FOUND as an error yet, because the object may have a backup copy.
       if (error instanceof StoreError && error.code !== 'NOT_FOUND')
         this.#errors[error.code].add(1);
       throw error;
@@ -251,7 +251,8 @@ export async function inParallel<Item>(
   work: (item: Item) => Promise<unknown>,
   width = 16,
 ): Promise<void> {
-  // All workers share the generator, which ends when one of them leaves its loop.
+  // All workers take items from one generator. If a worker throws, its `for` loop closes the
+  // generator, which stops the other workers too.
   const shared = (function* (): Generator<Item> {
     yield* items;
   })();

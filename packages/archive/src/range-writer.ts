@@ -62,10 +62,7 @@ export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): Ma
   };
 }
 
-/**
- * The state of the local log that goes into the partition's manifest. It is captured after all
- * records of an upload have been read.
- */
+/** The state of the local log at the end of an upload. It is needed to update the index of uploads. */
 export interface LogFacts {
   readonly startOffset: number;
   readonly gapsBelow: number;
@@ -84,10 +81,7 @@ export class RangeWriter {
    */
   readonly #producers = new ProducerState(Infinity);
 
-  /**
-   * `before` is the manifest that the new range continues, and `producers` is its encoded producer
-   * snapshot.
-   */
+  /** `before` is the partition's index of uploads so far; `producers` is the producer snapshot at its end. */
   constructor(key: string, before: Manifest, producers: Uint8Array, crc32c: Crc32c) {
     this.object = new ObjectBuilder(key, crc32c);
     this.#before = before;
@@ -140,12 +134,12 @@ export class RangeWriter {
 }
 
 export interface FinishedRange {
-  /** Where the new root of the manifest is, once all `objects` are stored. */
+  /** The object key and byte range of the partition's new index. It is valid once `objects` are uploaded. */
   readonly manifest: Extent;
   readonly objects: readonly NewObject[];
 }
 
-/** Ends a range's object, which begins with `blocks`, with the root of the manifest. */
+/** Appends the partition's index (`root`) to an object with records, and returns the objects to upload. */
 export function finishRange(
   object: ObjectBuilder,
   blocks: readonly ManifestEntry[],

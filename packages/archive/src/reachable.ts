@@ -2,8 +2,8 @@
  * The mark phase of the object store's garbage collection. Finds the objects that are still in use,
  * as tiered data of a partition or as part of a restore point.
  *
- * An object that cannot be read may be put back, so everything stays that it could refer to: the
- * objects that are not younger than itself. Younger garbage is still collected.
+ * An operator may later recover an unreadable object, so everything that it could refer to is kept.
+ * It cannot refer to objects that were written after it, so those are still collected.
  */
 import { StoreError } from '@relevo/base/object-store';
 import type { Codec } from '@relevo/base/ports';
@@ -31,10 +31,7 @@ export interface Pointer extends RemoteLog {
 interface Doubt {
   readonly generation: string;
   readonly round: number;
-  /**
-   * The partition number, if the unreadable object is part of a partition's index. The topic is not
-   * recorded, because a restored topic uses objects that are stored under another topic's id.
-   */
+  /** If the unreadable object belongs to a partition's index, the number of that partition. */
   readonly partition: string | undefined;
   readonly owner: Owner;
 }
@@ -46,36 +43,26 @@ export class Reachable {
   /** The generations (top-level folders, one for each cluster) that have reachable objects. */
   readonly generations: Set<string> = new Set();
   /**
-   * The ids (`idOf`) of record blocks that a restored partition or another cluster still needs, and
-   * that must stay even if their topic is erased from the archive. Lists only blocks in objects
-   * that hold the records of several topics (`tails.ts`).
+   * The ids of the record blocks in multi-topic objects that a restored topic or cluster still
+   * reads. These blocks must be kept even if their original topic is erased from the backups.
    */
   readonly borrowed: Set<string> = new Set();
-  /** The ids of the topics that restore points hold. */
+  /** The ids of the topics that appear in any restore point. */
   readonly topics: Set<string> = new Set();
-  /** The ids of erased topics that at least one restored cluster has declared it no longer needs. */
+  /** The ids of topics that were erased from a backup, and that a cluster restored from it no longer needs. */
   readonly unpinned: Set<string> = new Set();
-  /**
-   * The error of an object that could not be read. If it is set, some objects count as
-   * reachable that may not be.
-   */
+  /** The error message if an object was unreadable. To be safe, some unused objects may then be kept. */
   problem: string | undefined;
   /** If set, collects the byte ranges in use in multi-topic objects: object key → byte position → length. */
   tailParts: Map<string, Map<number, number>> | undefined;
   readonly #objects: Objects;
   readonly #catalog: Catalog;
   readonly #generation: string;
-  /**
-   * The reachable objects, by folder. Only the random part of each key is kept, because 100 TB are
-   * 6 million objects.
-   */
+  /** The objects in use, by folder. To save memory, each is represented by the random number in its key. */
   readonly #found = new Map<string, Set<number>>();
   /** The objects that could not be read, by key. Anything that they might refer to must not be deleted. */
   readonly #doubts = new Map<string, Doubt>();
-  /**
-   * For each manifest page that was already traversed, the lowest offset from which its entries
-   * were marked as reachable.
-   */
+  /** For each index page already visited, the lowest start offset of any visit. It avoids repeated work. */
   readonly #visited = new Map<string, number>();
 
   constructor(objects: Objects, generation: string) {
@@ -89,18 +76,18 @@ export class Reachable {
   }
 
   /**
-   * Whether the object `key` must be kept because an unreadable object might refer to it. If it
-   * belongs to an erased topic (`isErased`), this cluster's unreadable restore points are ignored,
-   * because they would not keep it even if they were readable.
+   * Whether the object `key` must be kept because an unreadable object might refer to it.
+   * `isErased` means that the object's topic was erased from the backups. References from this
+   * cluster's restore points then do not count.
    */
   mayHave(key: string, isErased: boolean): boolean {
     const folder = generationOf(key);
     for (const { generation, round, partition, owner } of this.#doubts.values()) {
       if (isErased && owner === 'point' && partition === undefined) continue;
       if (partition !== undefined && partition !== partitionOf(key)) continue;
-      // Another cluster's objects refer to this cluster's only if it was restored from this
-      // cluster. Assume that its unreadable list of partitions does not. Otherwise one lost list
-      // would block garbage collection in all unrelated clusters.
+      // Assume that another cluster's unreadable list of partitions does not refer to this
+      // cluster's objects. It only could if that cluster was restored from this one. Without the
+      // assumption, one lost list would stop garbage collection in all clusters of the store.
       const isList = partition === undefined && `${generation}/` !== PINS;
       const mayCross = folder !== this.#generation || (owner === 'pin' && !isList);
       if (folder === generation ? roundOf(key) <= round : mayCross) return true;
@@ -143,13 +130,13 @@ export class Reachable {
     if (head !== undefined) await this.addPoint(head, isErased);
   }
 
-  /** Whether these partition backups of another cluster may share records with the objects marked as in use. */
+  /** Whether another cluster's `backups` may contain stored records that this cluster still uses. */
   async usesAnyOf(backups: readonly PartitionBackup[]): Promise<boolean> {
     const theirs = new Reachable(this.#objects, this.#generation);
     await inParallel(backups, (backup) => theirs.#addBackup(backup, 'pin'));
     if ((this.problem ?? theirs.problem) !== undefined) return true;
-    // An object in `tails/` holds several topics, so sharing it does not mean sharing records. For
-    // those objects, compare individual blocks of batches (`borrowed`) instead.
+    // Two backups that use the same object normally share records. Objects in `tails/` are the
+    // exception, because they hold several topics. They are compared block by block (`borrowed`).
     const ranges = [...theirs.#found].filter(([folder]) => !folder.endsWith('/tails'));
     return (
       [...theirs.borrowed].some((id) => this.borrowed.has(id)) ||
@@ -158,8 +145,8 @@ export class Reachable {
   }
 
   /**
-   * Marks the objects of a restore point that a restored cluster depends on (has pinned). Even an
-   * erased topic counts as in use, until that cluster declares it unneeded (`isUnpinned`).
+   * Marks as in use the objects of a restore point from which a cluster was restored. Skips a topic
+   * if it was erased from the backup and the restored cluster no longer needs it (`isUnpinned`).
    */
   async addPin(key: string, head: Head | StoreError, isUnpinned?: TopicMarks): Promise<void> {
     if (head instanceof StoreError) return this.#doubt(key, head, 'pin');
@@ -197,8 +184,8 @@ export class Reachable {
     this.#visited.set(idOf(page), from);
     for (const entry of (await this.#decode(page, ManifestPageCodec, owner))?.entries ?? []) {
       if (entry.endOffset <= from) continue;
-      // A range is a run of records that was uploaded at once. Its data is in the same object as
-      // its manifest page, so it is enough to mark that object, without reading the page.
+      // A `RANGE` entry points to the index page of a single upload. That page and the upload's
+      // records are in the same object, so mark the object as in use without reading the page.
       if (entry.height === RANGE) this.add(entry.extent);
       else await this.#addPage(entry.extent, Math.max(from, entry.startOffset), owner);
     }

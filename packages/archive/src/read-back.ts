@@ -8,12 +8,12 @@ import { isLost } from './objects.ts';
 import type { Objects } from './objects.ts';
 
 const BLOCKS_AT_ONCE = 4;
-/** One failed or garbled answer must neither count as damage, nor end a long check. */
+/** How many times a download is tried, so that a transient error is not reported as damage. */
 const TRIES = 3;
 
 export interface ReadBackDeps extends Partial<Pick<Ports, 'memory'>> {
   readonly objects: Objects;
-  /** Called for each index page that refers to other objects, which would be unreachable if it were lost. */
+  /** Called for each index page that refers to objects other than the one in which it is stored. */
   readonly onIndex?: (page: Extent) => Promise<void>;
 }
 
@@ -22,14 +22,14 @@ export interface Span {
   readonly endOffset: number;
 }
 
-/** The result of verifying an offset range: one block of batches, or all offsets under an unreadable index page. */
+/** The result of downloading and verifying one offset range of a partition. */
 export interface CheckedSpan extends Span {
   readonly bytes: number;
   /** Empty if the span is intact. */
   readonly problem: string;
 }
 
-/** Yields the results for `span`, in order. Rejects if the store does not answer. */
+/** Downloads and verifies the records in an offset range. Rejects if the object store is unavailable. */
 export async function* readBack(
   deps: ReadBackDeps,
   manifest: Extent | undefined,
@@ -69,7 +69,7 @@ export async function firstDamage(
   return undefined;
 }
 
-/** Why an extent cannot be read; empty if it is intact. */
+/** Downloads a byte range of an object. Returns '' if it is intact, and otherwise the error message. */
 export async function problemOf(
   { objects, memory }: ReadBackDeps,
   extent: Extent,
@@ -83,7 +83,7 @@ export async function problemOf(
   return outcome instanceof StoreError ? outcome.message : '';
 }
 
-/** Returns the error if the object is lost. */
+/** Retries `read` a few times. The error for a missing or damaged object is returned, not thrown. */
 async function readWithRetries<Result>(read: () => Promise<Result>): Promise<Result | StoreError> {
   for (let tries = 1; ; tries++) {
     try {

@@ -79,8 +79,8 @@ export class RemoteLogs {
         if (bytes !== into) into.set(bytes);
         return into;
       },
-      // Release the memory a little later: reading ahead may evict the very block that is being
-      // served.
+      // Return the buffer to the pool a little later. A read can evict the block that it is about
+      // to return, by prefetching others, and its caller must be able to copy the bytes first.
       evicted: (bytes) => timers.soon(() => memory.give(bytes)),
     });
     metrics.measure(
@@ -98,9 +98,9 @@ export class RemoteLogs {
   }
 
   /**
-   * Returns the block that contains `offset`, or starts to load it. May throw a StoreError. Copy
-   * the block's bytes before any `await`, because their memory is reused. Passing a `reader`
-   * enables read-ahead: it is a key that the sequential readers of this partition share.
+   * Returns the cached block of batches that contains `offset`, or starts to download it. May throw
+   * a StoreError. Copy the block's bytes before any `await`, because their memory is reused. To
+   * enable read-ahead, pass the same `reader` object in each call for a partition.
    */
   block(log: RemoteLog, offset: number, reader?: object): Block | Loading {
     const entry = this.#locate(log.manifest, offset);
@@ -126,7 +126,7 @@ export class RemoteLogs {
     return walk(this.page, manifest, startOffset, ({ height }) => height > RANGE);
   }
 
-  /** The total size of a log's uploaded ranges, in bytes. */
+  /** The total size of a partition's records in the object store, in bytes. */
   async sizeOf({ manifest, startOffset: from }: RemoteLog): Promise<number> {
     const opens = ({ height, startOffset }: ManifestEntry): boolean =>
       height > RANGE && startOffset < from;
@@ -187,8 +187,8 @@ export class RemoteLogs {
   }
 
   /**
-   * Searches the manifest tree below `extent` for the first block of batches that ends above
-   * `offset`. Returns `Loading` if a manifest page is not cached yet.
+   * Finds the first block of batches that ends above `offset`, by descending from the index page at
+   * `extent`. Returns `Loading` if a page must be downloaded first.
    */
   #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | Loading {
     const page = extent && this.#pages.peek(extent);
@@ -196,8 +196,8 @@ export class RemoteLogs {
     const at = page.entries.findIndex(({ endOffset }) => endOffset > offset);
     const [entry, next] = at < 0 ? [] : page.entries.slice(at, at + 2);
     if (entry?.height === BLOCK) return entry;
-    // Prefetch the manifest page of the next range. Otherwise read-ahead would stall at each range
-    // until its page is loaded.
+    // Prefetch the index page of the next uploaded object, so that a sequential reader need not
+    // wait for that page when it gets there.
     if (next?.height === RANGE) this.#pages.prefetch(extentOf(next));
     return this.#locate(entry?.extent, offset);
   }

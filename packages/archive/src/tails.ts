@@ -40,9 +40,8 @@ export class TailWriter {
   }
 
   /**
-   * Adds a block of a partition's newest batches to the object that is being built for a restore
-   * point. The block is known to be stored only when all calls of `add`, and then `finish`, have
-   * succeeded.
+   * Adds a block of a partition's newest batches to a restore point. The upload may be deferred, so
+   * the block is only safely stored once all calls of `add` and the final `finish` have succeeded.
    */
   async add(topicId: string, block: Block): Promise<ManifestEntry> {
     this.#blocks.push({ topicId, position: this.#object.length, length: block.batches.length });
@@ -69,10 +68,9 @@ export class TailWriter {
 }
 
 /**
- * Chooses the blocks (uploaded runs of batches) that a new restore point, ending at `endOffset`,
- * reuses from an earlier restore point. Small blocks at the end are not reused, but merged with the
- * new records and uploaded again. So after n restore points a partition has about log n small
- * blocks, and each record was uploaded about log n times.
+ * Chooses which of an earlier restore point's blocks of batches a new restore point reuses. Small
+ * blocks at the end are instead uploaded again together with the new records, so that they do not
+ * pile up. After n restore points, about log n small blocks remain.
  */
 export function reusedBlocks(
   earlier: readonly ManifestEntry[],
@@ -86,12 +84,11 @@ export function reusedBlocks(
 
 /**
  * Zeroes the records of erased topics in an object that several topics share. All other bytes keep
- * their positions, so references to them stay valid. If the object's list of blocks is damaged,
+ * their positions, so references to them stay valid. If the object's table of contents is damaged,
  * everything except the byte ranges `inUse` (position → length) is zeroed.
  *
- * The result gets a new key, numbered by the garbage collection `round`, where readers look when
- * the original is missing. Older Relevo versions do not, so `erasesInPlace` overwrites the
- * original.
+ * The result is stored under a new key that ends in `round`, and the original is deleted. Older
+ * Relevo versions would not find the new key, so with `erasesInPlace` the original is overwritten.
  */
 export async function eraseBlocks(
   objects: Objects,
@@ -101,8 +98,8 @@ export async function eraseBlocks(
   inUse: ReadonlyMap<number, number> | undefined,
 ): Promise<void> {
   const folder = redactedFolder(originalKey(key));
-  // Replace a cleaned copy only with one from a later garbage collection round. Otherwise two
-  // controllers could each delete the copy that the other has just written, leaving none.
+  // If this object is already a rewritten copy, replace it only by a copy with a higher number
+  // (`round`). Otherwise two controllers could each delete the other's copy, leaving none.
   if (key.startsWith(folder) && Number(key.slice(folder.length)) >= round) return;
   const bytes = await objects.find(key);
   if (bytes === undefined) return;
@@ -118,7 +115,7 @@ export async function eraseBlocks(
   await objects.delete(key);
 }
 
-/** The blocks of an object. Undefined if their list is damaged, or was itself erased. */
+/** Reads the table of contents at the end of a multi-topic object. Undefined if its CRC does not match. */
 function directoryOf({ crc32c }: Objects, bytes: Uint8Array): readonly TailBlock[] | undefined {
   if (bytes.length < SUFFIX_BYTES) return undefined;
   const suffix = new ByteReader(bytes.subarray(-SUFFIX_BYTES));
@@ -128,9 +125,9 @@ function directoryOf({ crc32c }: Objects, bytes: Uint8Array): readonly TailBlock
 }
 
 /**
- * Returns the byte ranges of an object that `parts` (position → length) does not cover. The
- * trailing length and CRC are excluded: if they were zeroed, a damaged list of blocks would look
- * valid.
+ * Returns the byte ranges of an object that `parts` (position → length) does not cover, for the
+ * caller to zero. Leaves out the object's last bytes, the length and CRC of its table of contents:
+ * zeros there would look like a valid, empty table.
  */
 function gapsOf(parts: ReadonlyMap<number, number>, { length: size }: Uint8Array): ByteRange[] {
   const gaps: ByteRange[] = [];

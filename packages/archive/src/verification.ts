@@ -1,4 +1,7 @@
-/** Checks that a restore point can be read whole. It works in steps, so that the caller can show its progress. */
+/**
+ * Verifies that all data of a restore point is readable. Each call checks one part, so that the
+ * caller can show progress.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { ManifestCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
@@ -23,14 +26,14 @@ export interface VerifiedStep {
   readonly cursor: string;
   readonly checkedBytes: number;
   readonly problems: readonly string[];
-  /** The offset ranges whose objects are damaged or missing. For a lost index page, only the start is known. */
+  /** The offset ranges that are damaged or missing. If a range's end is unknown, it lists just one offset. */
   readonly damaged: readonly DamagedSpan[];
 }
 
 /**
- * Verifies the next part of a restore point, from `cursor` on. `checkMetadata` runs in the first
- * step. Missing and damaged objects are listed in the result; other failures of the object store
- * reject.
+ * Verifies the next part of a restore point. `cursor` comes from the previous result, and is empty
+ * in the first call. Missing and damaged objects are listed in the result. Rejects on any other
+ * failure of the object store.
  */
 export async function verifyStep(
   objects: Objects,
@@ -86,7 +89,7 @@ class Step {
     this.#objects = objects;
   }
 
-  /** Runs `read`. If an object is missing or damaged, records the problem, with the offsets that `place` returns. */
+  /** Runs `read`, and records a missing or damaged object as a problem. `place` gives the affected offsets. */
   async check<Result>(
     name: string,
     read: () => Promise<Result>,
@@ -103,8 +106,8 @@ class Step {
   }
 
   /**
-   * Queues a partition's backed-up blocks of batches, from offset `from` on, for this verification
-   * step. If the step reaches its size limit, returns the offset at which the next step continues.
+   * Adds a partition's backup, from offset `from` on, to the list of blocks to verify. If that list
+   * gets full, returns the first offset that was not added.
    */
   collect(name: string, backup: PartitionBackup, from: number): Promise<number | undefined> {
     const objects = this.#objects;

@@ -15,12 +15,12 @@ export interface Member extends ReplicaKey {
   readonly address: string;
 }
 
-/** Both lists are sorted by id. */
+/** The members of the Raft quorum. `voters` and `learners` are each sorted by node id. */
 export interface Configuration {
   readonly voters: readonly Member[];
   /** Learners receive the log and answer vote requests, but do not count for majorities and cannot be elected. */
   readonly learners: readonly Member[];
-  /** Which nodes should gain or lose their votes. The field is absent if all its lists are empty. */
+  /** Planned changes to the set of voters. Absent if there are none. */
   readonly intents?: Intents;
 }
 
@@ -31,9 +31,9 @@ export interface Configuration {
 export interface Intents {
   /** The nodes that were removed from the voters on request. */
   readonly removed: readonly BrokerId[];
-  /** Nodes that become voters again once their disks have been replaced. */
+  /** Former voters whose disks are being replaced. They will be made voters again afterwards. */
   readonly returning: readonly BrokerId[];
-  /** Voters that were removed without a replacement. A spare node will be promoted for each. Absent if empty. */
+  /** The ids of removed voters that still have to be replaced by promoting another node. Absent if empty. */
   readonly vacant?: readonly BrokerId[];
 }
 
@@ -49,9 +49,9 @@ const withIntents = (
     : { voters, learners, intents: { removed, returning, ...(vacant.length > 0 && { vacant }) } };
 
 /**
- * `promote` makes a learner a voter, `demote` a voter a learner. `remove` removes either. `update`
- * adds missing directory ids or changes addresses; it moves no votes, so it may change several
- * members at once. Without `intents`, they stay as they are.
+ * A change to the quorum's members. `promote` makes a learner a voter, and `demote` does the
+ * reverse. `update` sets the addresses or missing directory ids of any number of members.
+ * `intents`, if given, replaces the stored plan of future changes.
  */
 export type MembershipChange = { readonly intents?: Intents } & (
   | { readonly kind: 'addLearner'; readonly member: Member }
@@ -80,7 +80,7 @@ export const findMember = (
   return learner === undefined ? undefined : { member: learner, voter: false };
 };
 
-/** Replaces the addresses that `addressOf` knows. */
+/** Returns the configuration with each member's address replaced by `addressOf(id)`, where that is defined. */
 export function withAddresses(
   { voters, learners, ...rest }: Configuration,
   addressOf: (id: BrokerId) => string | undefined,
@@ -281,6 +281,6 @@ export function decodeMembers(value: unknown): Member[] {
   });
 }
 
-/** Validates text from outside. Throws a RangeError. */
+/** Parses a data directory id, which is a UUID or, if unknown, empty. Throws a RangeError otherwise. */
 export const directoryIdOf = (text: string): DirectoryId =>
   text === UNPINNED ? UNPINNED : uuid(text);

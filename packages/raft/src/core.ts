@@ -66,10 +66,9 @@ export interface LeaderRole {
   readonly startIndex: LogIndex;
   readonly reads: ReadRequests;
   heartbeatDueMs: number;
-  /** Size of the data above the commit index. */
   uncommittedBytes: number;
   transfer: Transfer | undefined;
-  /** True once this leader's removal from the voters is committed. It steps down when the others know that. */
+  /** Whether this leader's removal from the voters is committed, so that it is about to step down. */
   leaving: boolean;
 }
 
@@ -89,7 +88,7 @@ export interface Recovered {
   readonly snapshot: Snapshot | undefined;
   /** The stored log entries. They start after the snapshot, or at index 1. */
   readonly entries: readonly Entry[];
-  /** The first members. Used until a snapshot or an entry has a configuration. */
+  /** The quorum's initial members. They apply until a snapshot or a log entry sets the members. */
   readonly bootstrap: Configuration;
 }
 
@@ -193,10 +192,9 @@ export class Core {
   }
 
   /**
-   * Whether this replica may start elections. It must have no snapshot in progress,
-   * and must be a voter, or still be one if the uncommitted change in its log is rolled back. The
-   * latter is needed if only this replica has the change that removes it: otherwise it would not
-   * start an election, nor vote for a shorter log, and nobody could win (thesis, 4.2.2).
+   * Whether this replica may start elections: it must be a voter, and not be installing a snapshot.
+   * A voter whose removal is not committed yet still counts. It may have the longest log and so
+   * refuse to vote for others; if it could not run itself, nobody might win (Raft thesis, 4.2.2).
    */
   get electable(): boolean {
     if (this.installing !== undefined || this.term >= TERM_MAX) return false;
@@ -204,7 +202,7 @@ export class Core {
     return this.changePending && isVoter(this.configurations.at(this.commit), this.self);
   }
 
-  /** Whether the election timer runs. A non-voter uses it too, but only to detect that its leader is gone. */
+  /** Whether the election timer is running. On a non-voter, it only serves to notice that the leader is gone. */
   get hasElectionTimeout(): boolean {
     if (this.electable) return true;
     return this.leaderId !== undefined && !isVoter(this.configuration, this.self);
@@ -304,13 +302,16 @@ export class Core {
     this.electionDueMs = nowMs + drawWaitMs(this.options.coldStart, this.random);
   }
 
-  /** Restarts the election timeout with the same value. */
+  /** Restarts the election timer, without drawing a new random timeout. */
   waitForLeader(nowMs: number): void {
     this.#waitingSinceMs = nowMs;
     this.electionDueMs = this.#timeoutEndMs();
   }
 
-  /** Scales the timeouts by `factor`. Also moves the current election deadline, unless it was brought forward. */
+  /**
+   * Multiplies the timeouts by `factor`. This includes the running election timer, unless it is a
+   * special short wait.
+   */
   stretchTimeouts(factor: number): void {
     const isRunning = this.electionDueMs === this.#timeoutEndMs();
     this.timeoutFactor = factor;

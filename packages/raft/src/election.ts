@@ -12,8 +12,9 @@ import type { Message, PreVote, PreVoteReply, Vote, VoteReply } from './messages
 import { drawWaitMs, type WaitRange } from './options.ts';
 
 /**
- * The election timeout has passed. If a candidate's own vote is not durable yet, it has not sent
- * any requests: its disk is slow, and another term would only add writes. So it waits again.
+ * Starts a pre-vote when the election timer expires. A candidate that is still writing its own vote
+ * to disk only restarts the timer. It has not asked for votes yet, and a new election would add
+ * more writes to its slow disk.
  */
 export function onElectionTimeout(core: Core, nowMs: number): void {
   const isWriting = core.role.kind === 'candidate' && core.durable.term !== core.term;
@@ -177,9 +178,9 @@ function growingWaitMs(core: Core, range: WaitRange): number {
 // ------------------------------------------------------------------------------------- A leader is gone
 
 /**
- * The connection to `id` broke and a new one was refused, so its process is gone. If it was the
- * leader, start an election after a short random wait instead of the election timeout, and vote for
- * others that do.
+ * Call it when node `id` refuses connections, which shows that its process has ended. If it was the
+ * leader, this replica starts an election after a short random wait, and no longer refuses to vote
+ * for other candidates.
  */
 export function leaderIsGone(core: Core, id: BrokerId, nowMs: number): void {
   const contact = core.leaderContact;

@@ -156,7 +156,7 @@ function sendHeartbeats(core: Core, role: LeaderRole, nowMs: number): void {
   if (startsRound) confirmReads(core, role);
 }
 
-/** Sends everything due since the last Ready, in large batches. */
+/** Queues the leader's pending messages, such as new entries for followers and heartbeats that confirm reads. */
 export function sendPending(core: Core, role: LeaderRole, nowMs: number): void {
   pinDirectories(core, role, nowMs);
   if (role.reads.hasUrgent && leadsForSure(core, role)) sendHeartbeats(core, role, nowMs);

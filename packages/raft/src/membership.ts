@@ -101,7 +101,10 @@ function appendConfiguration(
   return index;
 }
 
-/** Adds the directory ids of members that were configured by address only, once they are known. */
+/**
+ * The initial members may be configured without the ids of their data directories. Once the leader
+ * has learned such ids, this appends a configuration entry that includes them.
+ */
 export function pinDirectories(core: Core, role: LeaderRole, nowMs: number): void {
   const { voters, learners } = core.configuration;
   if (voters.every(isPinned) && learners.every(isPinned)) return;

@@ -19,7 +19,7 @@ const ADDRESS = /^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]{1,255}):\d{1,5}$/;
 /** Whether a member may have this address. */
 export const isMemberAddress = (address: string): boolean => ADDRESS.test(address);
 
-/** What is wrong with the message for any receiver; undefined if nothing is. */
+/** Checks a message by itself, without the receiver's state. Returns the problem, or undefined if it is valid. */
 export function validateMessage(message: Message): string | undefined {
   const { from, to, term, body } = message;
   if (from.id < 0 || to.id < 0)
@@ -126,10 +126,10 @@ function validateSnapshot(snapshot: Snapshot, term: Term): string | undefined {
  * Correct replicas never send such messages.
  */
 export function contradictionOf(core: Core, { from, to, term, body }: Message): string | undefined {
-  // The message is addressed to an earlier disk of this node, so `step` will ignore it.
+  // The message names a data directory that this node no longer has, so it will be ignored anyway.
   if (to.directoryId !== UNPINNED && to.directoryId !== core.self.directoryId) return undefined;
   if (term < core.term) return undefined;
-  // In any term, a leader only sends commit indexes up to what it knows the follower has.
+  // A correct leader never sends a heartbeat whose commit index is beyond the follower's log.
   if (body.kind === 'heartbeat' && body.commit > core.log.lastIndex) {
     return `it says that ${body.commit} is committed, but our log ends at ${core.log.lastIndex}`;
   }

@@ -24,7 +24,7 @@ export interface SnapshotMetadata {
   /** The last entry that the snapshot covers. */
   readonly index: LogIndex;
   readonly term: Term;
-  /** The members as of `index`. */
+  /** The quorum's members as of the last entry that the snapshot covers. */
   readonly configuration: Configuration;
 }
 
@@ -99,7 +99,10 @@ export interface Heartbeat {
   readonly kind: 'heartbeat';
   /** The leader's commit index, capped at the follower's known match index. */
   readonly commit: LogIndex;
-  /** A counter that the follower echoes, so that the leader knows which pending reads the reply confirms. */
+  /**
+   * A counter that the follower echoes. The reply confirms leadership for the reads that began
+   * before this heartbeat.
+   */
   readonly round: number;
 }
 

@@ -29,7 +29,7 @@ export class Progress {
   #state: ProgressState = 'probe';
   #matchIndex: LogIndex = logIndex(0);
   #nextIndex: LogIndex;
-  /** In `probe`: an append was sent and not answered yet. */
+  /** Whether an append that probes where the follower's log matches the leader's is still unanswered. */
   #probeSent = false;
   #inflights: Inflight[] = [];
   #inflightBytes = 0;
@@ -103,8 +103,8 @@ export class Progress {
   }
 
   /**
-   * The follower accepted entries up to `index`. Returns true if that is new. `baseIndex` is where
-   * the leader's log starts: earlier entries need a snapshot.
+   * Records that the follower has all entries up to `index`, and returns whether its match index
+   * has advanced. `baseIndex` is the last entry that the leader has compacted away.
    */
   accepted(index: LogIndex, baseIndex: LogIndex): boolean {
     const news = index > this.#matchIndex;
@@ -179,7 +179,7 @@ export class Progress {
     else this.becomeProbe();
   }
 
-  /** The follower answered a heartbeat. Resume, in case an append was lost. */
+  /** Call it when the follower answers a heartbeat. If it lags, triggers another append, in case one was lost. */
   heartbeatAnswered(lastIndex: LogIndex): void {
     if (this.#state === 'probe') this.#probeSent = false;
     if (this.#matchIndex >= lastIndex) return;

@@ -27,7 +27,7 @@ export class RaftLog {
   /** The pending disk writes, oldest first. Each makes the log durable up to its `lastIndex`. */
   #writes: { lastIndex: number }[] = [];
 
-  /** `entries` follow `base` without gaps and are durable. */
+  /** `base` is the last compacted entry. `entries` are the entries after it, and must already be on disk. */
   constructor(base: EntryId, entries: readonly Entry[]) {
     this.#base = base;
     this.#entries = [];
@@ -146,7 +146,7 @@ export class RaftLog {
     return { truncateFrom, entries };
   }
 
-  /** The oldest write in progress is durable. */
+  /** Call it when the oldest pending disk write has been synced. Advances `persistedIndex`. */
   writeDone(): void {
     const { lastIndex } = defined(this.#writes.shift(), 'a write under way');
     assert(lastIndex <= this.#offeredIndex, 'only what was offered is durable', { lastIndex });

@@ -170,8 +170,9 @@ export class RaftNode {
   }
 
   /**
-   * Whether the message names this node and its current data directory; a wiped disk makes a new
-   * replica. A message without a directory id is accepted only if this replica is already a member.
+   * Whether the message is addressed to this node's id and to the id of its data directory, which
+   * changes if the disk is wiped. The directory id may be left out only if this replica is a quorum
+   * member.
    */
   #isForUs({ to, from }: Message): boolean {
     const { self } = this.#core;
@@ -181,9 +182,9 @@ export class RaftNode {
   }
 
   /**
-   * Adopts the newer term of a message. Returns false for a vote request that would depose a live
-   * leader. A transferred vote is allowed only in the term right after ours, because a leader
-   * transfers only once.
+   * Becomes a follower in the message's newer term, and returns true. Returns false instead for a
+   * vote request while our leader is alive, unless the request is part of a leadership transfer and
+   * is for the very next term.
    */
   #followsTerm({ body, term, from }: Message, nowMs: number): boolean {
     const core = this.#core;
@@ -365,8 +366,8 @@ export class RaftNode {
   // --------------------------------------------------------------------------------------------- Effects
 
   /**
-   * The next effects, or undefined if there are none. May be called before earlier Readies are
-   * `persisted`.
+   * Returns what the caller must write, send and apply next, or undefined if there is nothing. It
+   * may be called while the writes of earlier results are still in progress.
    */
   ready(nowMs: number): Ready | undefined {
     const core = this.#core;

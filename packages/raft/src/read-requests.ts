@@ -1,9 +1,8 @@
 /**
- * Reads that wait until the leader has confirmed that it still leads (thesis, 6.4; there are no
- * leases). All reads that arrive between two Readies share a round. Its number, unique in the term,
- * is sent with heartbeats and returned in the replies. A round is confirmed when a majority has
- * answered it or a later one, because these answers are newer than the reads. A lazy read does
- * not start a round: it joins the next one, at the latest that of the next regular heartbeats.
+ * Linearizable reads that wait until the leader has confirmed that it still leads (Raft thesis,
+ * 6.4). Waiting reads are grouped into numbered rounds. Heartbeats carry the latest round's number,
+ * and followers echo it. A round is confirmed once a majority has echoed its number or a higher
+ * one. A read normally triggers heartbeats at once; a lazy read waits for the next ones.
  */
 import { assert } from '@relevo/base/assert';
 import { logIndex, type LogIndex } from '@relevo/base/ids';
@@ -22,7 +21,7 @@ export class ReadRequests {
   #rounds: Round[] = [];
   readonly #contexts = new Set<number>();
 
-  /** The number of the latest group of reads. Heartbeats carry it, and a majority's replies confirm those reads. */
+  /** The number of the latest batch of linearizable reads. Heartbeats carry it, and followers echo it. */
   get round(): number {
     return this.#round;
   }
@@ -47,7 +46,7 @@ export class ReadRequests {
     this.#hasUrgent ||= !awaitsHeartbeat;
   }
 
-  /** Groups the waiting reads, to be confirmed by the next heartbeats. They will see all entries up to `commit`. */
+  /** Puts all waiting linearizable reads into a new batch, with `commit` as their read index. */
   startRound(commit: LogIndex): void {
     this.#round++;
     this.#rounds.push({ number: this.#round, index: commit, contexts: this.#waiting });

@@ -64,7 +64,7 @@ export interface Ready {
   /** The new log entries, without gaps. Write and sync them after `hardState`, `snapshot` and `truncateFrom`. */
   readonly entries: readonly Entry[];
 
-  /** Send at once, in this order: a leader sends appends before they are on its own disk. */
+  /** Messages to send right away and in order, without waiting for any disk write. */
   readonly messages: readonly Message[];
 
   /** Send in this order, but only when this Ready is durable: they acknowledge what it contains. */

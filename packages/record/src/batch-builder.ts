@@ -67,7 +67,7 @@ export interface BatchOptions {
 
 /** The most bytes that a record needs besides its key, value and headers. */
 const RECORD_OVERHEAD_MAX = 5 + 1 + 10 + 5 + 5 + 5 + 5;
-/** From this length a native call is faster than a loop (measured on V8). */
+/** For strings of at least this length, the native UTF-8 encoder is faster than a JavaScript loop. */
 const NATIVE_TEXT_FROM = 48;
 const NATIVE_COPY_FROM = 24;
 
@@ -75,7 +75,7 @@ const NATIVE_COPY_FROM = 24;
 const lengthSize = (length: number): number =>
   length < 64 ? 1 : length < 8192 ? 2 : varintSize(length);
 
-/** The base timestamp for a batch's first record: 0 for a time before 1970, which a header cannot hold. */
+/** A batch's base timestamp is that of its first record, or 0 if that is below -1, the header's minimum. */
 const baseFor = (firstMs: number): number => (firstMs < NO_TIMESTAMP ? 0 : firstMs);
 
 export class BatchBuilder {
@@ -88,8 +88,8 @@ export class BatchBuilder {
   #maxTimestamp = 0;
 
   /**
-   * `capacity`: bytes allocated for the first record; doubled when full. `allocate` may return used
-   * buffers, of the requested size or larger.
+   * `capacity` is the initial size of the buffer in bytes; it doubles when the buffer is full.
+   * `allocate` may return a buffer that is larger than requested, or not zeroed.
    */
   constructor(
     capacity = 16_384,
@@ -168,7 +168,7 @@ export class BatchBuilder {
       headers.length === 0 ? 1 : headersSize(headers),
       timestampMs,
     );
-    // `body` assumes one byte per character. If a string turns out not to be ASCII, the code below
+    // The record size `body` assumes that all strings are ASCII. If one is not, the code below
     // encodes it as UTF-8 and writes the record again.
     if (this.#length + lengthSize(body) + body > maxBytes) return false;
     this.#reserve(body + RECORD_OVERHEAD_MAX);
@@ -342,9 +342,7 @@ function writeHeaders(bytes: Uint8Array, start: number, headers: readonly Header
   return at;
 }
 
-/**
- * Writes the field at `at`. False if it is text that needs more than `length` bytes (not ASCII).
- */
+/** Writes bytes or an ASCII string at position `at`. Returns false if the string is not ASCII. */
 function writeField(bytes: Uint8Array, at: number, field: Uint8Array | string): boolean {
   const length = field.length;
   if (typeof field === 'string') {

@@ -26,9 +26,7 @@ export interface BatchErrorFacts {
 
 const facts = (wireCode: ErrorCode, meaning: string): BatchErrorFacts => ({ wireCode, meaning });
 
-/**
- * What each code means, and the error code that the producer gets. README.md repeats the meanings.
- */
+/** For each kind of batch error, the error code that the producer gets and a description. */
 export const BATCH_ERRORS: Readonly<Record<BatchErrorCode, BatchErrorFacts>> = {
   TRUNCATED: facts('CORRUPT_MESSAGE', 'there are fewer bytes than the length field says'),
   TOO_SMALL: facts('CORRUPT_MESSAGE', 'the length field is smaller than a header'),

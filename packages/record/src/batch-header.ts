@@ -61,9 +61,9 @@ export const SEQUENCE_MAX: number = 2 ** 31 - 1;
 export const NO_TIMESTAMP = -1;
 export const NO_SEQUENCE = -1;
 
-/** Latest valid timestamp, in the year 144,683. The delta between any two valid ones is exact. */
+/** The latest valid timestamp, in the year 144,683. The limit keeps timestamp differences safe integers. */
 export const TIMESTAMP_MAX_MS: number = 2 ** 52 - 1;
-/** The earliest valid timestamp of a record, 71,000 years ago. In a stored batch header, the minimum is -1. */
+/** The earliest valid timestamp of a record, about 71,000 years before 1970. */
 export const TIMESTAMP_MIN_MS: number = -(2 ** 51);
 
 export type TimestampType = 'createTime' | 'logAppendTime';
@@ -241,10 +241,7 @@ export function patchLogAppendTime(
   writeCrc(bytes, at, sizeInBytesAt(bytes, at), crc32c);
 }
 
-/**
- * Changes the producer fields of a batch that was not accepted yet (epoch bump) and updates the
- * CRC.
- */
+/** Overwrites a batch's producer id, epoch and sequence, and updates its CRC, to resend it after an epoch bump. */
 export function patchProducer(
   bytes: Uint8Array,
   at: number,

@@ -43,15 +43,15 @@ export interface CompressionCodecs {
   ): Promise<Uint8Array>;
 }
 
-/** Why a stream that could be decompressed must not be stored as it is. */
+/** Why compressed records must not be stored unchanged, although this broker can decompress them. */
 export type StreamProblem =
   /** The LZ4 frame has blocks that depend on earlier ones, which Kafka's Java client cannot read. */
   | 'linkedBlocks'
-  /** The stream has unusual framing, which Kafka accepts but not every client can read. */
+  /** The compressed data has unusual framing, which Kafka accepts but not every client can read. */
   | 'irregular';
 
 export interface DecompressOptions {
-  /** Keeps the result counted in the `DecompressionBudget`, for a caller that yields while it uses the result. */
+  /** If set, the decompressed bytes count against the broker's memory budget until `hold.end()` is called. */
   readonly hold?: Hold;
   readonly onProblem?: (problem: StreamProblem) => void;
 }
@@ -140,7 +140,10 @@ const isXerial = (bytes: Uint8Array, at: number): boolean =>
   bytes.length - at >= XERIAL_HEADER_BYTES &&
   XERIAL_MAGIC.every((byte, index) => bytes[at + index] === byte);
 
-/** Yields the blocks of a xerial stream. Like that library, it skips repeated headers and a truncated length. */
+/**
+ * Yields the compressed blocks in the snappy framing of Java's xerial library. Like that library,
+ * it tolerates repeated stream headers, and an incomplete length field at the end.
+ */
 function* xerialBlocks(
   bytes: Uint8Array,
   onProblem?: DecompressOptions['onProblem'],

@@ -17,7 +17,7 @@ const PLACES = [
   { bytes: 16 * MIB, count: 2 },
   { bytes: DECOMPRESSED_BYTES_MAX, count: 1 },
 ] as const;
-/** The assumed compression ratio. Memory slots smaller than this many times the compressed size are skipped. */
+/** The assumed compression ratio, used to guess how much memory to reserve for decompressing a batch. */
 const USUAL_RATIO = 4;
 /** Codecs share a small thread pool with the logs' fsyncs, and must not occupy all of it. */
 const DECOMPRESSIONS_MAX = 2;

@@ -19,7 +19,7 @@ export const int32At = (bytes: Uint8Array, at: number): number =>
 
 export const uint32At = (bytes: Uint8Array, at: number): number => int32At(bytes, at) >>> 0;
 
-/** Exact up to 2^53, rounded beyond: check with `Number.isSafeInteger`. */
+/** Reads a big-endian int64. Values beyond 2^53 are rounded, which `Number.isSafeInteger` detects. */
 export const int64At = (bytes: Uint8Array, at: number): number =>
   int32At(bytes, at) * TWO_32 + uint32At(bytes, at + 4);
 

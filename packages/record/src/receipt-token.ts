@@ -46,7 +46,7 @@ interface Acknowledgement {
   readonly logAppendTimeMs: number;
 }
 
-/** One token for each record. The checksums come from the sender's bytes, not from the broker. */
+/** Builds a receipt token for each record of an acknowledged batch, with checksums of the bytes as sent. */
 export function tokensOf(sent: SentBatch, answer: Acknowledgement, crc32c: Crc32c): string[] {
   const { topic, topicId, partition } = sent;
   const { baseOffset, leaderEpoch, logAppendTimeMs } = answer;

@@ -22,7 +22,7 @@ export interface RecordView {
   readonly headers: readonly RecordHeaderView[];
 }
 
-/** The memory and class of a byte array, cached for creating views. The views of a Buffer are Buffers too. */
+/** What is needed to create subarrays of a byte array quickly. `View` is its class: Uint8Array or Buffer. */
 interface ViewedMemory {
   readonly View: new (buffer: ArrayBufferLike, byteOffset: number, length: number) => Uint8Array;
   readonly buffer: ArrayBufferLike;
@@ -145,7 +145,7 @@ export class RecordCursor implements RecordView {
   get end(): number {
     return this.#end;
   }
-  /** The position of the record's offset delta. The bytes from there on do not depend on timestamps. */
+  /** The byte position of the current record's offset delta field, which follows its timestamp delta. */
   get offsetDeltaAt(): number {
     return this.#offsetDeltaAt;
   }
@@ -184,7 +184,7 @@ export class RecordCursor implements RecordView {
     return this.firstHeaders(Infinity);
   }
 
-  /** Decodes at most `countMax` headers. A header can take two bytes in a batch, but far more as an object. */
+  /** Decodes at most `countMax` headers, so that a record with very many tiny headers cannot exhaust memory. */
   firstHeaders(countMax: number): readonly RecordHeaderView[] {
     // Fast path: the header count is 0 for most records.
     if (!this.hasHeaders) return NO_HEADERS;

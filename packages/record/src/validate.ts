@@ -165,10 +165,10 @@ let place = 0;
 interface Findings {
   count: number;
   previousDelta: number;
-  /** The latest create time. */
+  /** The highest timestamp among the records checked so far. */
   latestMs: number;
   hasHugeDelta: boolean;
-  /** The indexes of records with a bad timestamp or a missing key. If both occur, the timestamp is reported. */
+  /** The indexes in the batch of the records that have an invalid timestamp or lack a required key. */
   refused: number[] | undefined;
   badTimestamp: string | undefined;
 }
@@ -220,7 +220,7 @@ export class DecompressedCheck {
     return true;
   }
 
-  /** Corrects the header of a producer's batch in place, and returns it. Call it after `step` returns true. */
+  /** Sets the batch header's timestamps to match its records, in place. Call it once all records are checked. */
   correctHeader(batch: Uint8Array, crc32c: Crc32c): CheckedHeader {
     return correctHeader(batch, 0, this.#header, this.#limits, this.#found, crc32c);
   }

@@ -54,7 +54,7 @@ export interface OpenedBatch {
 
 export interface CompactionRules {
   readonly map: OffsetMap;
-  /** The offset from which this compaction pass has collected record keys in `map`. */
+  /** The first offset of the not yet compacted records, whose keys this compaction pass has collected. */
   readonly from: number;
   /** The offset after the last record whose key is in `map`. It may be within a batch. */
   readonly upTo: number;
@@ -75,8 +75,8 @@ const cursorOf = ({ bytes, header, decompressed }: OpenedBatch): RecordCursor =>
   new RecordCursor(bytes, 0, header, decompressed);
 
 /**
- * Notes the latest offset of each key in the batch, for records from `from` on. If the map is
- * full, it returns the offset of the first record that is not in it.
+ * Records in `map` the latest offset of each key in the batch, ignoring records below offset
+ * `from`. If the map gets full, returns the offset of the first record whose key did not fit.
  */
 export function* noteKeys(
   batch: OpenedBatch,
@@ -106,7 +106,7 @@ export interface SomeRecords {
   readonly deleteHorizonMs: number | undefined;
 }
 
-/** What compaction has left of the records of a batch. */
+/** Which of a batch's records survive compaction: all, none or some. */
 export type LeftRecords = { readonly kind: 'all' | 'none' } | SomeRecords;
 
 /**
@@ -135,7 +135,7 @@ export function* compactRecords(
   const isNew = header.nextOffset > rules.from;
   const horizonMs = isNew ? undefined : horizonOf(header);
   const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs && rules.dropsTombstones;
-  /** Start and end of each run of records that stay. */
+  /** The byte ranges of the records to keep, as a flat list: start, end, start, end, … */
   const runs: number[] = [];
   let count = 0;
   let bytes = 0;
@@ -156,8 +156,8 @@ export function* compactRecords(
   }
   if (count === 0) return { kind: 'none' };
   if (hasTombstone && horizonMs !== undefined && !isOver) rules.onTombstonesKept(horizonMs);
-  // This compaction pass removes the older records that the batch's tombstones delete. So the
-  // tombstones' own retention, `delete.retention.ms`, starts now.
+  // The batch's tombstones are being compacted for the first time. Set their delete horizon, so
+  // that they can be removed `delete.retention.ms` from now.
   if (hasTombstone && isNew && header.nextOffset <= rules.upTo) {
     const deleteHorizonMs = newHorizon(rules);
     rules.onTombstonesKept(deleteHorizonMs);
@@ -184,9 +184,9 @@ export function* compactMarker(
   const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs;
   if (isOver && rules.dropsTombstones && !isListed) return { kind: 'none' };
   const deleteHorizonMs = horizonMs ?? newHorizon(rules);
-  // Report the marker's delete horizon, so that another compaction pass runs then. Skip that if the
-  // marker has expired and stays only because the index of aborted transactions lists it: a horizon
-  // in the past would trigger one pass after another.
+  // Schedule another compaction for the time when this transaction marker expires. Skip that if the
+  // marker has already expired, and is kept only because it is still in the index of aborted
+  // transactions. Scheduling a time in the past would make compaction run again and again.
   if (!isOver || !isListed) rules.onTombstonesKept(deleteHorizonMs);
   if (horizonMs !== undefined) return { kind: 'all' };
   const { recordCount: count, maxTimestamp } = batch.header;
@@ -195,9 +195,9 @@ export function* compactMarker(
 }
 
 /**
- * Returns the time from which tombstones that are first compacted now may be removed (the delete
- * horizon). A batch stores record timestamps as deltas from this value, so it is capped to keep
- * those deltas exact in a JavaScript number.
+ * Returns the delete horizon, the time from which newly compacted tombstones may be removed. It
+ * becomes the batch's base timestamp, so it is capped to keep the records' timestamp deltas within
+ * the range of exact JavaScript integers.
  */
 const newHorizon = ({ nowMs, deleteRetentionMs }: CompactionRules): number =>
   Math.min(nowMs + deleteRetentionMs, TIMESTAMP_MIN_MS + 2 ** 52);
@@ -206,8 +206,8 @@ const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefin
   (attributes & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestamp;
 
 /**
- * What compaction does with a record. `gone`: a later record has its key. `expired`: a tombstone
- * whose time is over.
+ * What compaction does with a record. `gone`: removed because a later record has the same key.
+ * `expired`: a tombstone that is removed because `delete.retention.ms` has passed.
  */
 type Outcome = 'gone' | 'expired' | 'stays';
 
@@ -218,7 +218,7 @@ type Outcome = 'gone' | 'expired' | 'stays';
 function outcomeOf(cursor: RecordCursor, { map, upTo }: CompactionRules, isOver: boolean): Outcome {
   const { offset, keyAt, keyLength } = cursor;
   if (offset >= upTo) return 'stays';
-  // Records without a key were appended before the topic was compacted.
+  // Drop records without a key. They were written before compaction was enabled for the topic.
   if (keyLength < 0) return 'gone';
   const latest = map.latest(cursor.bytes, keyAt, keyAt + keyLength);
   if (offset < latest) return 'gone';
@@ -262,8 +262,8 @@ export function* withBaseTimestamp(
 }
 
 /**
- * Builds a batch from the header of `batch` and the records that are `left`. `compressed`: those
- * records, compressed with the batch's codec, if it has one.
+ * Rebuilds `batch` with only the records that survive compaction (`left`). For a compressed batch,
+ * also pass those records in compressed form.
  */
 export function withRecords(
   batch: Uint8Array,

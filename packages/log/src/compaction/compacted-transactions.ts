@@ -15,8 +15,8 @@ import type { AbortedIndex } from '../producers/aborted-index.ts';
 export class CompactedTransactions {
   readonly #index: AbortedIndex;
   /**
-   * The producers of transactions of which this compaction pass has kept a batch, but has not
-   * reached the marker yet.
+   * The producers for which compaction has kept a transactional batch, and has not yet reached the
+   * commit or abort marker. Their next marker must be kept too.
    */
   readonly #withBatches: Set<ProducerId> = new Set();
   #filter: BatchFilter = new BatchFilter(NONE_ABORTED);

@@ -61,7 +61,6 @@ export interface CompactionHost extends ScrubHost {
   readonly syncedSegment: SyncedSegment;
   readonly deps: ScrubHost['deps'] & { readonly space?: FreeSpace };
   readonly config: () => LogConfig;
-  /** Makes all changes of the log durable. */
   sync(): Promise<void>;
   roll(): void;
   /** Tells the log that compaction has replaced segments, so that reads in progress start again. */
@@ -119,10 +118,7 @@ interface PassResults {
   done(horizonMs: number): void;
 }
 
-/**
- * What is written for a batch that must stay although its records can go: its header or, for a
- * marker, the whole batch.
- */
+/** The header-only form of a batch that compaction has emptied. A transaction marker is kept whole. */
 interface Remnant {
   readonly header: BatchHeader;
   readonly bytes: Uint8Array;
@@ -278,8 +274,8 @@ export class CompactionPass {
               const work = noteKeys(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
-              // The map of keys is full, so this compaction pass ends before this batch. If it is
-              // the first batch, it is compacted as far as its keys fit.
+              // The key map has no room for all keys of this batch, so compact only up to the
+              // previous batch. If there is none, compact up to the first record that did not fit.
               if (next.value !== undefined) return end > from ? end : next.value;
             }
             end = header.nextOffset;
@@ -350,8 +346,8 @@ export class CompactionPass {
       this.#transactions.kept(header);
     };
     /**
-     * The previous batch, if all its records were removed. It is kept after all if it ends a leader
-     * epoch or the segment.
+     * The previous batch, if compaction has removed all its records. It is written to the new
+     * segment only if it turns out to be the last batch of its leader epoch or of the segment.
      */
     let dropped: Remnant | undefined;
     const stored = this.#read(segment, isCompacted);

@@ -22,7 +22,7 @@ export interface Dirt {
   readonly dirtyBytes: number;
   /** The share of `dirtyBytes` in the clean and dirty bytes together, from 0 to 1. */
   readonly dirtyShare: number;
-  /** The timestamp of the first batch that waits for compaction; undefined if there is none. */
+  /** The timestamp of the oldest batch that has not been compacted yet; undefined if there is none. */
   readonly oldestMs: number | undefined;
   /** Whether the oldest uncompacted records have waited for `max.compaction.lag.ms`. */
   readonly isOverdue: boolean;
@@ -72,9 +72,9 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
     (nowMs - oldestMs >= config.maxCompactionLagMs || from < limits.overdueBelow);
   const isDue = dirtyBytes > 0 && (isOverdue || dirtyShare >= config.minCleanableDirtyRatio);
   const areTombstonesDue = cleanBytes > 0 && upTo <= end && horizonMs <= nowMs;
-  // If compaction is due only to remove expired tombstones, leave out the dirty (not yet compacted)
-  // part of the log. Otherwise the tombstones in that part would trigger another pass when they
-  // expire, and so on without end.
+  // If compaction is due only to remove expired tombstones, do not compact any new records. That
+  // would start the expiry timer of the tombstones among them, which would trigger the next pass,
+  // and so on, regardless of `min.cleanable.dirty.ratio`.
   if (areTombstonesDue && !isDue) upTo = from;
   return {
     from,

@@ -43,8 +43,9 @@ export class GapsFile {
     if (this.reach <= offset) return;
     await this.#commit.idle();
     this.#host.health.assertOnline();
-    // Keep `this.reach` at its old value until the file is written. Otherwise, after a failed
-    // write, a retry would return early at the check above.
+    // The early return above must not skip a retry if writing the file fails. It tests `reach`,
+    // which is at least `statedBelow`, so keep the old offset in `statedBelow` until the write
+    // ends.
     this.gaps.statedBelow = this.reach;
     this.gaps.limitTo(offset);
     this.#wanted = higherLimits(this.gaps, {});
@@ -52,7 +53,7 @@ export class GapsFile {
     this.gaps.statedBelow = 0;
   }
 
-  /** Notes where the next pass of compaction begins. Rejects like `allow`. */
+  /** Durably records that the log is compacted up to offset `to`. Rejects with a LogError. */
   async noteCompacted(to: Offset): Promise<void> {
     this.gaps.compactedTo = to;
     this.#host.health.assertOnline();
@@ -60,9 +61,9 @@ export class GapsFile {
   }
 
   /**
-   * Call it before the log is truncated to `end`. If that removes compacted records, the next
-   * compaction starts from the beginning of the log, because a leader's records will replace them.
-   * Blocking, but rare. Throws a DiskError.
+   * Call it before the log is truncated to `end`. If `end` is inside the compacted part, marks the
+   * whole log as not yet compacted, because the records that are then fetched from the leader may
+   * not be compacted. Blocks while it writes the checkpoint file. Throws a DiskError.
    */
   beforeTruncatingTo(end: Offset): void {
     if (end >= this.gaps.compactedTo) return;
@@ -81,8 +82,8 @@ export class GapsFile {
     health.assertOnline();
     await files.make('urgent');
     health.assertOnline();
-    // A new log may exist only in the journal, and the asynchronous `make` stops creating its files
-    // if the log is truncated meanwhile. Create them now if they are still missing.
+    // The checkpoint file needs the log's directory. `files.make` above gives up creating it if the
+    // log is truncated meanwhile, so create it synchronously if it is still missing.
     files.makeNow();
     this.#wanted = higherLimits(this.#wanted, limits);
     await this.#commit.request();
@@ -100,7 +101,7 @@ export class GapsFile {
       if (isDiskError(error, 'FULL')) throw noRoomFor(path, error);
       throw health.fail('could not write compaction-checkpoint', error);
     }
-    // If a truncation has reset `compactedTo` in the meantime, the file must be written again.
+    // If the log was truncated during the write, the content is outdated, so write the file again.
     if (!isCurrent()) await this.#write();
     this.gaps.raise(limits);
   }

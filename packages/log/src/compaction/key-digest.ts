@@ -47,8 +47,8 @@ export class KeyDigest {
     let D = K1 ^ 0x74656462;
     const { digest } = this;
     const length = to - from;
-    // One step per 8-byte word of the input, the last of which includes the length. Then one step
-    // for each half of the result.
+    // Iterations 0 to `last` each hash 8 bytes of input; iteration `last` also mixes in the length.
+    // The two extra iterations each produce 64 bits of the digest.
     const last = length >>> 3;
     for (let step = 0; step <= last + 2; step++) {
       let low = 0;

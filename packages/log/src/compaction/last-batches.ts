@@ -1,8 +1,7 @@
 /**
  * Finds the batches whose headers compaction must keep, so that the producer state can be rebuilt
- * from the log: each producer's last five batches and its last marker (`producer-state.ts`).
- * Rebuilding must work on followers too, and for any offset from the end of the compacted part on,
- * because the log may be truncated to there.
+ * from the log: each producer's last five batches and its last transaction marker. "Last" refers to
+ * the compacted part of the log, because a truncation may remove everything after that part.
  */
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
@@ -18,7 +17,7 @@ export class LastBatches {
   readonly #end: Offset;
   /** For each producer, the last offset of each of its latest batches that `note` has seen. */
   readonly #noted: Map<ProducerId, Offset[]> = new Map();
-  /** The offset of the last marker that was noted, by producer. */
+  /** For each producer, the offset of the last transaction marker that compaction has read. */
   readonly #markers: Map<ProducerId, Offset> = new Map();
 
   /** `end` is the offset up to which the log is compacted. */
@@ -27,10 +26,7 @@ export class LastBatches {
     this.#end = end;
   }
 
-  /**
-   * Tracks the last batches and the last marker of each producer. Call it for all batches from some
-   * offset up to the end, in order.
-   */
+  /** Remembers the batch as its producer's latest. Call it for each newly compacted batch, in offset order. */
   note(batch: Batch): void {
     const { producerId, isControl, lastOffset } = batch;
     // Track only producers that the producer state knows. Their number is limited, which bounds the
@@ -45,8 +41,7 @@ export class LastBatches {
 
   /**
    * Whether compaction must keep this batch's header, so that its producer's state can be rebuilt
-   * from the log. It errs towards keeping: if this pass has seen only a few of the producer's
-   * batches, it may return true for older batches too.
+   * from the log. Returns true when in doubt.
    */
   has(batch: Batch): boolean {
     const { producerId, isControl, lastOffset } = batch;

@@ -78,9 +78,9 @@ export class LogCompaction {
   }
 
   /**
-   * Finds the part of the log that could be compacted now. Compaction stops at the last stable
-   * offset. Records below `overdueBelow` are overdue whatever their age. Throws a LogError if the
-   * log is not online.
+   * Finds the part of the log that could be compacted now, which ends at the last stable offset or
+   * earlier. Uncompacted records below the offset `overdueBelow` make compaction due at once.
+   * Throws a LogError if the log is not online.
    */
   dirt(highWatermark: Offset, nowMs: number, overdueBelow = 0): Dirt {
     const { segments, gapsFile, config } = this.#host;
@@ -102,8 +102,8 @@ export class LogCompaction {
   }
 
   /**
-   * How long until the log needs a compaction, or a segment roll for one, if nothing is appended.
-   * It may be too short, because it assumes that all records are committed and synced. Throws a
+   * Estimates the time until compaction has work to do on this log, if nothing is appended. The
+   * estimate may be too low, because it assumes that all records are committed and synced. Throws a
    * LogError.
    */
   dueInMs(nowMs: number): number {
@@ -127,9 +127,9 @@ export class LogCompaction {
   }
 
   /**
-   * The time at which the log should be compacted to remove expired tombstones. That is unknown
-   * until the first compaction after the log was opened. Until then, use the time of the first call
-   * plus `delete.retention.ms`, when all tombstones kept by earlier compactions have expired.
+   * Returns when the log should next be compacted to remove expired tombstones. Each compaction
+   * computes that time, but it is not saved. So after a restart, wait a full `delete.retention.ms`:
+   * by then, all tombstones that earlier compactions have kept are expired.
    */
   #tombstonesExpireMs(nowMs: number): number {
     this.#firstLookMs ??= nowMs;
@@ -185,10 +185,9 @@ export class LogCompaction {
   }
 
   /**
-   * Replaces the `old` segments with the rewritten file, for compaction or repair (steps 2 to 4 at
-   * the top of this file). Returns the log's new generation, a counter of truncations and
-   * replacements. Returns undefined and replaces nothing if the log was closed, truncated or
-   * shortened in the meantime, or if a concurrent call came first.
+   * Replaces the `old` segments with the file that a compaction or repair has written. Returns the
+   * new value of the log's change counter (`generation`). Returns undefined and replaces nothing if
+   * another replacement is running, or if the log was closed or lost segments or records meanwhile.
    */
   async replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
     if (this.#isReplacing) return undefined;
@@ -218,8 +217,8 @@ export class LogCompaction {
     if (!isCurrent()) return undefined;
 
     const compacted = segments.compacted(first.baseOffset);
-    // Close the old file before the rename replaces it. Otherwise a later close would free its
-    // space, which blocks.
+    // Close the old file before the rename replaces it. Closing it afterwards would block the event
+    // loop, because the OS frees a deleted file's disk space when its last handle is closed.
     first.close();
     deps.disk.rename(by.path, first.path(LOG_SUFFIX));
     compacted.adoptCompacted(by, end);

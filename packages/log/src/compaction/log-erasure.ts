@@ -31,7 +31,7 @@ export interface ErasureTools {
 export class LogErasure {
   readonly #host: CompactionHost;
   readonly #compaction: LogCompaction;
-  /** The segment last rewritten to remove deleted records, and the offset below which they are gone. */
+  /** The result of the last erasure: the rewritten segment, and the offset below which records were removed. */
   #erased: { readonly segment: Segment; readonly below: Offset } | undefined;
 
   constructor(host: CompactionHost, compaction: LogCompaction) {
@@ -39,15 +39,15 @@ export class LogErasure {
     this.#compaction = compaction;
   }
 
-  /** The batches that end at or below this offset are known to have no records on the disk. */
+  /** The offset up to which deleted records have been physically removed from the segment files. */
   get erasedBelow(): Offset {
     const { first } = this.#host.segments;
     return this.#erased?.segment === first ? this.#erased.below : first.baseOffset;
   }
 
   /**
-   * Rolls the active segment if it has records below `offset`, and syncs the log. Those records can
-   * be erased once the recovery point has passed their segment. Rejects with a LogError.
+   * Prepares for erasing the records below `offset` from the disk. Only closed, synced segments can
+   * be rewritten, so this rolls the active segment if necessary and syncs. Rejects with a LogError.
    */
   async sealBelow(offset: Offset): Promise<void> {
     this.#host.health.assertOnline();
@@ -99,7 +99,7 @@ export class LogErasure {
     }
   }
 
-  /** Copies the segment to `file` without the records before offset `below`. Returns false if there are none. */
+  /** Copies the segment to `file` without the records before offset `below`. Returns whether any were removed. */
   async #copy(
     segment: Segment,
     file: CompactedFile,

@@ -128,7 +128,7 @@ export class SegmentBatches {
     const batch = this.#options.codecs
       .decompress(header.compression, section, DECOMPRESSED_BYTES_MAX, { hold })
       .then((decompressed) => ({ bytes, header, decompressed }));
-    // A batch that is decompressed ahead may never be awaited; then its error does not matter.
+    // Avoid an unhandled rejection: a batch that is decompressed in advance may never be awaited.
     batch.catch(() => undefined);
     return { at, batch, hold };
   }

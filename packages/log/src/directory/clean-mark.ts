@@ -15,7 +15,7 @@ export interface LogEnd {
   readonly endOffset: Offset;
 }
 
-/** Tells whether the clean-shutdown file lists this end offset for the log. */
+/** Tells whether a log has the same end offset that was recorded at the last clean shutdown. */
 export type CleanMark = (end: LogEnd) => boolean;
 
 export function writeCleanMark(root: string, disk: Disk, ends: readonly LogEnd[]): Promise<void> {
@@ -38,8 +38,8 @@ export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
 }
 
 /**
- * Reads the log end offsets in the clean-shutdown file. A damaged file counts as having none. That
- * is safe: the offsets are only an optimisation, which saves replicas a wait after a restart.
+ * Reads the log end offsets in the clean-shutdown file. Returns an empty map if the file is
+ * damaged. That is safe, because the offsets only speed up a restart.
  */
 function endsIn(path: string, disk: Disk): ReadonlyMap<string, unknown> {
   try {

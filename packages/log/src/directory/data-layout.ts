@@ -51,7 +51,8 @@ export function migrateLayout(
   if (moves.length === 0) return;
   for (const { from, to, topic } of moves) {
     const topicId = readTopicId(disk, `${root}/${from}`);
-    // The new directory name does not contain the topic name, so store it first.
+    // The new directory name has only part of the topic name. Save the full name in
+    // `partition.metadata` before the rename.
     if (topic !== undefined && topicId !== undefined) {
       replaceMetadataNow(disk, `${root}/${from}`, { topicId, topic });
     }
@@ -80,8 +81,8 @@ function movesOf(disk: Disk, root: string): Move[] {
 }
 
 /**
- * Whether the directory has the quorum's files of layout 1, and is not a partition of a topic named
- * `__cluster_metadata`.
+ * Whether the directory holds the Raft metadata log, where older versions stored it. It could also
+ * be a partition of an ordinary topic that is named `__cluster_metadata`.
  */
 const isOldQuorum = (disk: Disk, directory: string): boolean =>
   disk.exists(directory) &&

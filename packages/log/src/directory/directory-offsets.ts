@@ -46,7 +46,7 @@ export class DirectoryOffsets {
       for (const name of file.names()) if (!isKnown(name)) file.discard(name);
   }
 
-  /** Removes a log from the three checkpoints with their next write, which many logs can share. */
+  /** Removes a log's checkpointed offsets in memory. The files change when they are next written. */
   discard(name: string): void {
     this.recoveryPoints.discard(name);
     this.highWatermarks.discard(name);
@@ -71,7 +71,7 @@ export class DirectoryOffsets {
     return paths;
   }
 
-  /** Writes all files, even if one of them fails. Rejects with the first error. */
+  /** Writes the three checkpoint files, continuing after a failure. Rejects with the first error. */
   async write(): Promise<void> {
     const failures: unknown[] = [];
     for (const file of [this.recoveryPoints, this.highWatermarks, this.logStarts]) {

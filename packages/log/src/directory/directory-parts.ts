@@ -6,7 +6,7 @@ import type { FailedLogs } from './failed-logs.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 
-/** The state of an open data directory, which its parts share. Logs are known by partition name. */
+/** The state that `LogDirectory` shares with its helper classes. Its maps are keyed by partition name. */
 export interface DirectoryParts {
   readonly root: string;
   readonly disk: Disk;

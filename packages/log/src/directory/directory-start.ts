@@ -40,9 +40,7 @@ export interface DirectoryOwner {
   readonly newDirectoryId: () => Uuid;
 }
 
-/**
- * Creates the directory and its parents durably: if a directory's name is lost, so is its content.
- */
+/** Creates the directory and any missing parents, and syncs them so that they survive a power cut. */
 export function makeDurably(root: string, disk: Disk): void {
   const made: string[] = [];
   for (let path = root; path !== '' && !disk.exists(path); path = parentOf(path)) made.push(path);
@@ -111,8 +109,9 @@ export function findPartitions(
   summary: DirectorySummary,
   journal: JournalReader,
 ): PartitionDirectory[] {
-  // If the journal or the file `failed-logs` is damaged, any log may soon be marked as failed. The
-  // mark must have the right topic id, so read each id from the log's own directory in that case.
+  // If the journal or the list of failed logs is damaged, any log may have to be recorded as
+  // failed, under its topic id. That id must be right, so read it from each log's own directory,
+  // although taking it from the broker's list of logs would be faster.
   const mayMarkAny = journal.isDamaged || readFailedLogs(summary.disk, summary.root) === undefined;
   const found = listPartitions(summary, (name) => mayMarkAny || journal.logs.has(name));
   for (const log of journal.logs.values()) {
@@ -124,8 +123,8 @@ export function findPartitions(
 }
 
 /**
- * Lists the partition directories. For a log with a recovery point, the topic id comes from
- * `durable-logs` and the directory is not read, unless `mustRead` asks for that.
+ * Lists the partition directories with their topic ids. To save disk reads, an id is taken from the
+ * file `durable-logs` where possible. `mustRead` forces reading it from the partition's directory.
  */
 function listPartitions(
   { disk, root, listing, durableLogs, recoveryPoints }: DirectorySummary,

@@ -58,7 +58,7 @@ const UNKNOWN_ID = '-';
 export interface LostLog {
   /** The partition name, such as `orders-3`. */
   readonly name: string;
-  /** The directory name, not the path, under which the log can be restored. */
+  /** The name that the lost log's directory must have if an operator restores it from a backup. */
   readonly directory: string;
   readonly topic: string;
   readonly partition: number;
@@ -94,7 +94,7 @@ export class DurableLogs {
   #changes = 0;
   #durableChanges = 0;
   #isWritten: boolean;
-  /** Lines to append to the changes file. */
+  /** The lines that have yet to be appended to the file `durable-logs.changes`. */
   #unwritten: string[] = [];
   #changesFile: DiskFile | undefined;
   #changesBytes = 0;
@@ -283,7 +283,7 @@ const isDeletedOf = (deleted: string, { topic, partition }: TopicPartition): boo
     deleted.startsWith(deletedDirectory(directory, undefined).slice(0, -DELETED_SUFFIX.length)),
   );
 
-/** Whether the directory contains no log. False if it cannot be read. */
+/** Whether the directory has neither segments nor a metadata file. False if it cannot be listed. */
 function isEmpty(disk: Disk, directory: string): boolean {
   try {
     const entries = disk.list(directory);
@@ -294,7 +294,7 @@ function isEmpty(disk: Disk, directory: string): boolean {
   }
 }
 
-/** A log's entry in `durable-logs`. `notedLog` returns undefined for a log that is not listed. */
+/** An entry of the file `durable-logs`, which lists the logs that have had synced records. */
 export interface NotedLog {
   /** The log's topic id; undefined if unknown. */
   readonly topicId?: Uuid | undefined;

@@ -71,9 +71,10 @@ export function writeFailedLogs(
 const draftPath = (root: string): string => `${root}/${FAILED_LOGS_FILE}${TEMPORARY_SUFFIX}`;
 
 /**
- * Returns the logs that are marked `failed` in the temporary file left by an unfinished write of
- * `failed-logs`. For these logs, the page cache may hold data that the disk lacks. A torn temporary
- * file is ignored, because the power cut that tore it has also emptied the page cache.
+ * If the disk failed while the file `failed-logs` was being replaced, the new list exists only in a
+ * temporary file. Returns the logs that this temporary file lists with a failed write or sync. An
+ * incomplete file is ignored: it indicates a power cut, after which the page cache can no longer
+ * hide a failed write.
  */
 function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
   const draft = disk.exists(draftPath(root)) ? readList(disk, draftPath(root)) : undefined;
@@ -81,8 +82,8 @@ function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
 }
 
 /**
- * Removes the temporary file of `failed-logs`, and returns whether there was one. Its entries count
- * at start-up, so a leftover file could mark a log as failed that has since been replaced.
+ * Deletes the temporary file left by an unfinished write of `failed-logs`, and returns whether it
+ * existed. Start-up reads that file too, so an outdated one could mark a healthy log as failed.
  */
 function removeDraft(disk: Disk, root: string): boolean {
   const exists = disk.exists(draftPath(root));
@@ -245,8 +246,8 @@ export class FailedLogs {
   }
 
   /**
-   * Clears the mark that recovery has truncated this log (`cut`). Call it once the possible loss of
-   * synced records can do no more harm. The log stays in `failed-logs` until `settled` is called.
+   * Forgets that crash recovery has truncated this log. Call it when the log has caught up with the
+   * other replicas, or when no other replica has more records.
    */
   clearTruncated(name: string): void {
     const log = this.#logs.get(name);
@@ -277,10 +278,7 @@ export class FailedLogs {
     this.#durableChanges = this.#changes;
   }
 
-  /**
-   * Returns a step that writes `failed-logs`. Opening a log runs it, so that the file is durable
-   * before the log is changed.
-   */
+  /** Returns an I/O operation that writes `failed-logs`. Recovery runs it before it changes a log. */
   writeStep(): Step {
     return { isShort: false, now: () => this.writeNow(), later: () => this.write() };
   }

@@ -49,7 +49,7 @@ const lastNumber = (starts: readonly Incarnation[]): number =>
 function readIncarnations(disk: Disk, path: string): Incarnation[] {
   const bytes = readHint(disk, path);
   if (bytes === undefined) return [];
-  // Older versions wrote only the starts, one per line, without the checkpoint's header and CRC.
+  // Fall back to the format of older versions: one line per broker start, without header or CRC.
   const lines =
     decodeCheckpoint(bytes) ??
     utf8Decode(bytes)

@@ -11,22 +11,21 @@ import { inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
- * How many journal-backed logs (new logs, stored only in the shared write-ahead file) get their own
- * files per second. It is the rate of a token bucket, which allows bursts of up to `AT_ONCE` logs.
+ * New logs are at first stored only in the broker's shared journal. On average, at most this many
+ * per second are moved to files of their own, in bursts of up to `AT_ONCE`.
  */
 const PER_STEP = 5;
 const AT_ONCE = 100;
 /**
- * How many new logs per second move from the shared journal to their own files, if the broker is
- * idle and more than `MANY_LOGS` are waiting. There is no hurry, because the journal is not
- * growing, and the normal rate would cause most of an idle broker's load.
+ * How many new logs per second are moved from the shared journal to their own files, if more than
+ * `MANY_LOGS` are waiting and nothing is being appended. It is low to keep an idle broker's load
+ * low.
  */
 const PER_IDLE_STEP = 0.25;
 const MANY_LOGS = 1_000;
 /**
- * How many checkpoint steps (one per second) a new log is stored only in the shared journal before
- * it may get its own files. If creating them fails, the next attempt follows after `RETRY_WAIT`
- * steps.
+ * For how many seconds a new log stays in the shared journal before its own files may be created.
+ * If creating them fails, the next attempt follows after `RETRY_WAIT` seconds.
  */
 const FIRST_WAIT = 2;
 const RETRY_WAIT = 100;
@@ -36,9 +35,8 @@ const RETRY_WAIT = 100;
  */
 const IDLE_WAIT = 30;
 /**
- * How many checkpoint steps (one per second) to wait for logs to be opened after a start. By then,
- * every log that is still needed should be open, so the journal entries of unopened logs are
- * replayed without further waiting.
+ * A log's journal entries are normally replayed when the log is opened. This many seconds after
+ * start-up, they are replayed even for unopened logs, so that old journal files can be deleted.
  */
 const UNOPENED_WAIT = 300;
 /**
@@ -51,7 +49,7 @@ export class JournalCheckpoints {
   readonly #parts: DirectoryParts;
   /**
    * The new logs that have no files of their own yet, oldest first. Maps each log's name to the
-   * earliest checkpoint step (one per second) at which its files may be created.
+   * earliest time at which its files may be created, in seconds since start-up.
    */
   readonly #journalBacked: Map<string, number> = new Map();
   /** Logs that were found in the journal at start-up, and whose replay has failed. */
@@ -82,8 +80,9 @@ export class JournalCheckpoints {
   }
 
   /**
-   * Synchronously replays the journal into the segment files of up to `max` unopened logs that
-   * `isDue` selects. A log whose replay fails is tried last in later calls.
+   * Synchronously writes the journal entries of logs that are not open to their segment files.
+   * Handles up to `max` logs for which `isDue` is true. Logs whose replay has failed before come
+   * last.
    */
   replayUnopened(max: number, isDue: (log: FoundLog) => boolean): void {
     const { journal, opening, names } = this.#parts;
@@ -105,10 +104,7 @@ export class JournalCheckpoints {
     this.#isClosed = true;
   }
 
-  /**
-   * Flushes the logs that are due, and deletes unneeded journal files. Runs every second; see
-   * `LogDirectory.flushSome`.
-   */
+  /** Call it every second. Syncs some logs' own files, and deletes the journal files that become obsolete. */
   step(isSpaceLow: boolean, idleWait: number = IDLE_WAIT): void {
     const { journal } = this.#parts;
     if (this.#isClosed) return;
@@ -132,7 +128,7 @@ export class JournalCheckpoints {
     void this.#flush([...new Set([...overdue, ...idle])], overdueBelow > 0 || isSpaceLow);
   }
 
-  /** Adds one second to a log's idle time, and returns whether to sync its journaled records to its own files now. */
+  /** Called each second for a log with journal entries. Returns whether to sync the log's own files now. */
   #visit(account: JournalAccount, isSpaceLow: boolean): boolean {
     const log = this.#parts.logs.get(account.log.name);
     if (!account.isLive || log?.isInJournal === true) {
@@ -160,9 +156,9 @@ export class JournalCheckpoints {
 
   #trim(isUrgent: boolean): Promise<void> {
     const { journal, failedLogs } = this.#parts;
-    // Do not rewrite journal files until the list of failed logs is saved in the file
-    // `failed-logs`. Until then, a torn journal file may be the only sign on disk that a log has
-    // lost records.
+    // Do not rewrite journal files while the list of failed logs has unsaved changes. A rewrite
+    // drops half-written entries, which may be the only evidence on disk that a log has lost
+    // records.
     if (!isUrgent || failedLogs.isChanged) return journal.files.trim();
     const offline: JournalAccount[] = [];
     let neededFrom = Infinity;

@@ -1,6 +1,6 @@
 /**
- * What one log uses of its data directory. Each log keeps such an object, so the callbacks are methods:
- * closures would cost each log several hundred bytes.
+ * The services that a data directory provides to each of its logs. They are methods of a class,
+ * because closures would cost several hundred bytes per log.
  */
 import type { Offset } from '@relevo/base/ids';
 import type { LogError } from '../files/log-error.ts';

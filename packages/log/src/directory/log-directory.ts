@@ -63,15 +63,17 @@ import { DirectoryCheckpoints, inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
- * How many new logs may be created, or synced for the first time, concurrently. The limit keeps
- * disk threads free, above all for the quorum's log. Finishing a log has priority, so with thousands
- * of new partitions, the first ones are ready while the last ones still wait.
+ * How many new logs may be created, or synced for the first time, concurrently. The limit keeps I/O
+ * threads free for other work, above all for the Raft metadata log.
  */
 const NEW_LOGS_AT_A_TIME = 6;
 
-/** With more logs than this, further logs close their files after loading, and shutdown may skip writing indexes. */
+/**
+ * A broker with more logs than this saves resources: it closes the files of further logs right
+ * after loading them, and limits the time for writing indexes at shutdown.
+ */
 const FEW_LOGS = 256;
-/** The time limit for writing indexes at shutdown, with more than `FEW_LOGS` logs. Recovery rebuilds the rest. */
+/** How long a broker with many logs may spend writing indexes at shutdown. Missing ones are rebuilt later. */
 const CLOSING_FILES_MS = 10_000;
 
 const FIRST_SEGMENT = offsetFileName(0, LOG_SUFFIX);
@@ -117,10 +119,7 @@ export class LogDirectory {
   readonly incarnations: readonly Incarnation[];
   /** The last shutdown was clean: logs are opened without recovery. */
   readonly wasCleanShutdown: boolean;
-  /**
-   * Tells whether the last shutdown was clean and recorded this end offset for the log; see
-   * `cleanEnds` of `close`.
-   */
+  /** Tells whether a log has the same end offset that was recorded at the last clean shutdown. */
   readonly hasCleanEnd: CleanMark;
   /**
    * The partitions found at start-up, opened or not. Most topic ids come from `durable-logs`, and
@@ -251,8 +250,8 @@ export class LogDirectory {
   #rewriteJournalBacked(): void {
     if (this.space.isLow || this.#journal.found.size === 0) return;
     try {
-      // First save the list of logs that may have lost records in a torn journal write. Once their
-      // entries are copied to a new journal file, nothing else shows the possible loss.
+      // First save the list of logs that may have lost records. The next call copies only intact
+      // entries to a new journal file, so a later start could no longer detect the loss.
       this.#failedLogs.writeNow();
       this.#journal.rewriteJournalBacked();
     } catch (error) {
@@ -312,21 +311,19 @@ export class LogDirectory {
     return this.#found.get(name);
   }
 
-  /** The topic id of the log that was found under this name at start-up, unless it is `topicId`. */
+  /** If the log found under this name at start-up belongs to a topic other than `topicId`, returns its topic id. */
   foreignId(name: string, topicId: Uuid): Uuid | undefined {
     if ((this.#found.get(name)?.topicId ?? topicId) === topicId) return undefined;
-    // The id found at start-up may come from the file `durable-logs`, which, if damaged, may name a
-    // deleted topic of the same name. So confirm the mismatch with the id that the log itself
-    // stores.
+    // The topic id found at start-up may be outdated, because it may come from the broker's list of
+    // logs (`durable-logs`). Confirm the mismatch with the id that is stored in the log itself.
     const storedId =
       this.#journal.journalBackedId(name) ?? metadataIn(this.#deps.disk, this.pathOf(name)).topicId;
     return storedId === topicId ? undefined : storedId;
   }
 
   /**
-   * Whether a log that is not open yet seems to have been written to shortly before the last run
-   * ended. It is only a hint for the order of opening: it reads no file, and so misses a log whose
-   * appends were all too large for the journal.
+   * Guesses, without reading any file, whether a log was being written to just before the broker
+   * crashed. The guess only affects the order in which logs are opened.
    */
   wasBeingWritten(name: string): boolean {
     if (this.wasCleanShutdown || !this.#found.has(name)) return false;
@@ -397,8 +394,8 @@ export class LogDirectory {
     this.#logs.set(name, log);
     if (this.#logs.size > FEW_LOGS) log.releaseFiles();
     if (log.logEndOffset > log.localLogStartOffset) {
-      // Add the log to `durable-logs`. That is only needed after an upgrade from an older version.
-      // If it fails, the next append retries it.
+      // The file `durable-logs` must list every log that has records, but older versions did not
+      // write it. So add this log now. If that fails, the next append tries again.
       this.#durableLogs.note(name, topicId).catch((error: unknown) => {
         const facts = { log: name, why: messageOf(error) };
         this.#deps.logger.warn(
@@ -411,9 +408,9 @@ export class LogDirectory {
   }
 
   /**
-   * Drops everything that is known about a log that is not open. If its directory is missing, the
-   * next `openLog` may create an empty log. For logs that other replicas have, or that are not
-   * needed any more. Takes effect immediately; durable when this resolves.
+   * Forgets that a closed log has existed. If its directory is missing, `openLog` then creates an
+   * empty log instead of reporting a loss. Use it only if the log is unneeded or can be copied from
+   * another replica. Takes effect immediately; durable when this resolves.
    */
   forget(name: string): Promise<void> {
     return this.#removal.forget(name);
@@ -426,10 +423,7 @@ export class LogDirectory {
     return `${this.root}/${this.names.of(parsed)}`;
   }
 
-  /**
-   * Records that the replica is offline for any reason, so that `isNoted` is true after a restart.
-   * A failed write is already recorded.
-   */
+  /** Records in the file `failed-logs` that the replica is offline, so that this is known after a restart. */
   noteOffline(name: string, topicId: Uuid): void {
     this.#failedLogs.note(name, topicId, 'other');
   }
@@ -551,10 +545,9 @@ export class LogDirectory {
   }
 
   /**
-   * Periodic upkeep; call it every second. Writes appends that have been buffered for some seconds,
-   * flushes some logs in the background, and deletes the journal files that no log needs. A new log
-   * exists only in the shared journal until it is flushed. Creating its files costs more than
-   * writing its records, so that is rate-limited after a burst of about a hundred logs.
+   * Periodic upkeep; call it every second. Writes appends that have been buffered for some seconds.
+   * In the background, makes records that are durable only in the shared journal durable in their
+   * logs' own files, a few logs at a time. Deletes the journal files that no log needs.
    */
   flushSome(pace?: Pace, idleSteps?: number): void {
     void this.#journal.tails.step(this.space.isLow, pace);
@@ -563,8 +556,9 @@ export class LogDirectory {
   }
 
   /**
-   * Makes `flushSome` delete the journal's present files, which may have copies of erased records.
-   * They are gone when `oldestJournalFile` has reached the returned number.
+   * Schedules the deletion of all current journal files, because they may hold copies of records
+   * that must be erased. The files are gone once `oldestJournalFile` has reached the returned file
+   * number.
    */
   retireJournal(): number {
     return this.#journal.files.retire();
@@ -583,9 +577,8 @@ export class LogDirectory {
   }
 
   /**
-   * Lists the partition directories whose logs are not open, and those kept for an operator to
-   * inspect. To save disk reads, it skips logs whose topic id is already known and passes
-   * `isWanted`.
+   * Lists candidates for deletion: the directories of logs that are not open, and those set aside
+   * for an operator to inspect. To save disk reads, may skip logs whose topic `isWanted`.
    */
   leftovers(isWanted: (topicId: Uuid) => boolean = () => false): Leftover[] {
     return this.#removal.leftovers(isWanted);
@@ -617,19 +610,19 @@ export class LogDirectory {
   }
 
   /**
-   * Writes the checkpoints: the given high watermarks, and recovery points up to them. Logs that
-   * are not in the map keep their values. Calls run one after the other. A failing log does not
-   * affect the others. Default of `pace`: no pauses.
+   * Saves the given high watermarks in the checkpoint files, and raises each log's recovery point,
+   * at most to its high watermark. Other logs keep their saved offsets. Concurrent calls run one
+   * after the other. `pace` decides when to yield to the event loop; by default, there are no
+   * pauses.
    */
   checkpoint(highWatermarks: PartitionOffsets, pace?: Pace): Promise<void> {
     return this.#checkpoints.write(highWatermarks, pace);
   }
 
   /**
-   * Closes all logs and writes the checkpoints. If all logs were closed properly, it also writes
-   * the clean-shutdown file, so that the next start needs no recovery. Logs that were found but
-   * never opened do not prevent that after a clean start. Rejects with a DiskError if a file cannot
-   * be written. `cleanEnds`: the end offsets of the logs that are known to have lost nothing.
+   * Closes all logs and writes the checkpoints. If no log needs recovery, also writes the
+   * clean-shutdown file. That file stores `cleanEnds`, the end offsets of the logs that are known
+   * to have lost no records. Rejects with a DiskError if a file cannot be written.
    */
   async close(highWatermarks: PartitionOffsets, cleanEnds: readonly LogEnd[] = []): Promise<void> {
     this.#closing = true;
@@ -657,7 +650,8 @@ export class LogDirectory {
     const { disk, clock } = this.#deps;
     const logs = [...this.#logs.values()];
     const untilMs = clock.monotonicMs() + CLOSING_FILES_MS;
-    // After an unclean shutdown, a log that was never opened still needs recovery.
+    // If the broker started after a crash, any log that it has not opened since then still needs
+    // recovery. This shutdown must then not be recorded as clean.
     const isDone = ({ name, directory }: PartitionDirectory): boolean =>
       this.#logs.has(name) || !disk.exists(`${this.root}/${directory}`);
     let isClean = this.wasCleanShutdown || this.partitions.every(isDone);

@@ -1,6 +1,6 @@
 /**
- * Takes logs out of a data directory: deletes them, sets them aside, and finds the directories that
- * no open log uses. `LogDirectory` documents the calls.
+ * Deletes logs from a data directory, or renames their directories for an operator to inspect. Also
+ * finds the directories that no open log uses.
  */
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -24,8 +24,8 @@ import { readTopicId } from '../files/partition-metadata.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
- * Each listing of unused partition directories (`leftovers`) first writes the journal entries of
- * unopened logs to their segment files, for at most this many logs.
+ * A log that exists only in the journal must be written to a directory before it can be listed as
+ * unused. Each listing does that for at most this many logs.
  */
 const REPLAYED_PER_LISTING = 20;
 
@@ -70,9 +70,9 @@ export class LogRemoval {
 
   setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
     const { disk, durableLogs, journal, pathOf, root } = this.#parts;
-    // Leave the directory alone if it has another topic's id. The exception is a log that the file
-    // `durable-logs` lists with `topicId`: then the directory does belong to this topic, and the id
-    // stored in it is corrupt.
+    // Do not move a directory that belongs to another topic of the same name. But if the broker's
+    // list of logs (`durableLogs`) has the expected topic id, the directory is the right one, and a
+    // different id inside it is just corrupt.
     if (!durableLogs.has(name, topicId) && !this.#isOf(name, topicId)) return undefined;
     if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
     const from = pathOf(name);
@@ -117,7 +117,7 @@ export class LogRemoval {
         : deletedDirectory(path, topicId);
     disk.removeTree(deleted);
     disk.rename(path, deleted);
-    // Forget the log before the first await: a new log may get this name in the meantime.
+    // Drop the state for this partition name before any await, during which a new log may reuse it.
     if (name !== undefined) unclean.delete(name);
     const removed =
       name === undefined ? [] : [durableLogs.remove(name), journal.drop(name, topicId)];
@@ -148,9 +148,9 @@ export class LogRemoval {
     unclean.delete(name);
     if (log !== undefined) {
       logs.delete(name);
-      // The file `durable-logs` lists the logs that must exist after a restart. Remove this log
-      // from it only when no running sync could add it again. Until then the directory must remain,
-      // renamed for deletion, or a restart would consider the log lost.
+      // At start-up, a log counts as lost if `durable-logs` lists it but it has no directory. So
+      // `log.delete` renames the directory, waits for running syncs (which could list the log
+      // again), calls `forget` to unlist the log, and only then deletes the files.
       try {
         await log.delete(forget);
       } finally {
@@ -200,7 +200,7 @@ export class LogRemoval {
     const path = `${root}/${directory}`;
     if (topicId !== undefined || !durableLogs.isWritten) return false;
     if (durableLogs.isNoted(name) || (offsets.recoveryPoints.get(name) ?? 0) > 0) return false;
-    // Other files were put there by a person: leave them alone.
+    // Keep the directory if it has files that a log would not create: a person has put them there.
     if (!disk.list(path).every((entry) => isLogFile(entry.name))) return false;
     try {
       return readTopicId(disk, path) === undefined;

@@ -19,10 +19,7 @@ export interface MetaProperties {
   readonly directoryId: Uuid;
 }
 
-/**
- * The newest layout version of a data directory (`data-layout.ts`). New directories start with
- * `NEW_LAYOUT`.
- */
+/** The newest format version of a data directory. In it, synced records may exist only in the journal. */
 export const JOURNAL_LAYOUT = 3;
 export const NEW_LAYOUT = 2;
 const OLDEST_LAYOUT_VERSION = 1;

@@ -1,7 +1,7 @@
 /**
- * A file of the data directory with one offset per partition, in Kafka's format: a line `topic
- * partition offset` for each. A fourth word, `unproven`, marks offsets that an older version wrote
- * and that were not set since.
+ * A checkpoint file with one offset per partition, in Kafka's format: lines of `topic partition
+ * offset`. An offset inherited from an older Relevo version is followed by the word `unproven`, and
+ * is not used to detect lost records.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Offset } from '@relevo/base/ids';
@@ -26,16 +26,16 @@ const UNPROVEN = ' unproven';
 export class OffsetCheckpoint {
   readonly #disk: Disk;
   readonly #path: string;
-  /** The line of each partition. It is kept as text, so that a write only has to join the lines. */
+  /** Each partition's line of the checkpoint file, already formatted so that writing the file is fast. */
   #lines: Map<string, string>;
   #isSorted = true;
   /** For each partition with an unsaved change, its old line in the file on disk; undefined if it had none. */
   readonly #durableLines: Map<string, string | undefined> = new Map();
-  /** Partitions that have no line any more, but may still be in the file. */
+  /** The names of partitions that were removed in memory, but may still be in the file on disk. */
   readonly #discarded: Set<string> = new Set();
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
   #changed = false;
-  /** Counts calls of `forget`, to detect one during a write. */
+  /** Counts synchronous removals of partitions. A background write is abandoned if the count changes. */
   #forgotten = 0;
 
   /** Reads the checkpoint at `path`. Ignores a damaged file. */
@@ -56,9 +56,9 @@ export class OffsetCheckpoint {
   }
 
   /**
-   * Returns the partition's offset as durably stored in the checkpoint file. A log that contradicts
-   * this offset is damaged. Undefined if an older version of Relevo wrote the offset, because those
-   * versions changed the log before the checkpoint.
+   * Returns the partition's offset as it is stored on disk, for recovery to detect lost records.
+   * Returns undefined if an older Relevo version wrote it: those versions could remove records
+   * before updating the checkpoint, so a mismatch would not prove a loss.
    */
   proof(name: string): Offset | undefined {
     const line = (this.#durableLines.has(name) ? this.#durableLines : this.#lines).get(name);
@@ -82,7 +82,7 @@ export class OffsetCheckpoint {
     this.#changed = true;
   }
 
-  /** Removes the partition's offset. It leaves the file with the next write. */
+  /** Removes the partition's offset in memory. The file changes when it is next written. */
   discard(name: string): void {
     if (!this.#lines.delete(name)) return;
     this.#durableLines.delete(name);
@@ -168,7 +168,7 @@ export interface StoredOffsets {
    * be read.
    */
   readonly offsets: Map<string, Offset> | undefined;
-  /** Partitions whose offset was written by an older version. */
+  /** The names of partitions whose offset an older Relevo version wrote. Such an offset may be outdated. */
   readonly unproven: ReadonlySet<string>;
 }
 

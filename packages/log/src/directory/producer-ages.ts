@@ -1,10 +1,10 @@
 /**
- * The file `producer-ages` carries the `ProducerHistory` of each log across restarts. It is a
- * checkpoint with a line of JSON for each log. It holds ages and no dates, so a jump of the clock
- * ages no producer, and neither does an outage, during which producers go on retrying.
+ * The file `producer-ages` records how long ago each log's batches were written, so that producers'
+ * idle times survive a restart. It has a line of JSON per log. It stores durations, not dates, so
+ * neither a clock jump nor broker downtime counts as idle time.
  *
- * An outdated or lost file only makes producers look younger, so it is not synced. But a
- * truncation gives its offsets to new batches, and so removes the file durably first.
+ * The file is not synced, because losing it only delays the expiry of producers. It is durably
+ * deleted before a truncation, because new batches will reuse the offsets and must not look old.
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, Logger } from '@relevo/base/ports';
@@ -22,7 +22,7 @@ import type { OffsetAge } from '../producers/producer-history.ts';
 
 const SAVES_PER_MIN_AGE = 15;
 const SAVE_INTERVAL_MAX_MS = 60_000;
-/** The file `producer-ages` is not worth writing while the broker's producer state is smaller than this. */
+/** Producers' idle times are not saved to disk while the producer state uses less memory than this. */
 const STATE_BYTES_MIN = 256 * 1024;
 
 interface ProducerAgesDeps {
@@ -32,7 +32,7 @@ interface ProducerAgesDeps {
 }
 
 export class ProducerAges {
-  /** The histories by partition name, also of logs that are not open yet. */
+  /** When each log's batches were written, by partition name. Includes logs that are not open yet. */
   readonly histories: Map<string, ProducerHistory> = new Map();
   readonly budget: ProducerBudget;
   readonly #root: string;
@@ -54,7 +54,11 @@ export class ProducerAges {
     }
   }
 
-  /** Periodically saves each log's end offset with its age, to tell how long producers are idle. Call every second. */
+  /**
+   * Call it every second. From time to time, it records which offset each log has reached, and
+   * saves these samples. After a restart, they show how long ago each producer wrote its last
+   * batch.
+   */
   step(logs: ReadonlyMap<string, PartitionLog>, isStored: (name: string) => boolean): void {
     const { disk, clock, logger } = this.#deps;
     const { forgotten, minAgeMs, usedBytes } = this.budget;

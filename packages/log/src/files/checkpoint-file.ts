@@ -71,8 +71,8 @@ export async function replaceFileDurably(
 }
 
 /**
- * Like `replaceFileDurably`, but a blocked disk cannot stop the event loop. The directory must not
- * be renamed meanwhile, and only `overtakeFileNow` may write the same path.
+ * Like `replaceFileDurably`, but does all I/O off the event loop, if the disk supports that. Until
+ * it resolves, do not rename the directory, and write to `path` only with `overtakeFileNow`.
  */
 export const replaceFileOffLoop = (
   disk: Disk,
@@ -83,7 +83,7 @@ export const replaceFileOffLoop = (
   disk.replaceOffLoop?.({ from: path + TEMPORARY_SUFFIX, to: path }, bytes, isCurrent) ??
   replaceFileDurably(disk, path, bytes, isCurrent);
 
-/** Replaces a file durably and synchronously, so that a running `replaceFileOffLoop` cannot overwrite the result. */
+/** Replaces a file durably and synchronously, and cancels any background write to the same path. */
 export function overtakeFileNow(disk: Disk, path: string, bytes: Uint8Array): void {
   // Delete the temporary file of any background write to this path. Its pending rename then fails,
   // instead of replacing the new content with older content.

@@ -24,10 +24,10 @@ export interface TopicPartition {
 export class DirectoryNames {
   /** The directory names that exist or are reserved by `claim`. */
   readonly #taken: Set<string> = new Set();
-  /** How many of the taken names have capital letters, by their lower-case form. */
+  /** Counts the directory names with capital letters, keyed by lower-case name, to detect case collisions. */
   readonly #withCapitals: Map<string, number> = new Map();
   readonly #ignoresCase: boolean;
-  /** Whether any directory name may contain a hash of its topic name. If not, most look-ups skip the slow hashing. */
+  /** Whether any directory is named with a hash of its topic. If not, look-ups rarely need to compute one. */
   #hasDigests = false;
   #isUsualNeeded: () => boolean = () => false;
 
@@ -48,19 +48,16 @@ export class DirectoryNames {
   }
 
   /**
-   * Whether the log has no directory yet, and would get the usual name `TOPIC-N` although that name
-   * is unsafe on macOS or Windows. That happens while an older broker version, which knows no other
-   * names, may still run here (see `keepUsualWhile`).
+   * Whether the log has no directory yet, and would now get a name that is unsafe on macOS or
+   * Windows. Such names are only chosen while a downgrade to an older Relevo version must remain
+   * possible.
    */
   isProvisional(log: TopicPartition): boolean {
     const directory = this.of(log);
     return !this.#taken.has(directory) && !this.#isPortable(directory);
   }
 
-  /**
-   * Returns the name of the partition's directory, and reserves it until `release`. Call it before
-   * creating anything.
-   */
+  /** Reserves and returns the name of the partition's directory. Call it before creating the directory. */
   claim(log: TopicPartition): string {
     const directory = this.of(log);
     this.#take(directory);
@@ -76,9 +73,9 @@ export class DirectoryNames {
   }
 
   /**
-   * While `isNeeded` returns true, new directories on a case-sensitive disk are always named
-   * `TOPIC-N`, even if that is unsafe on macOS or Windows. This is for older broker versions that
-   * may still run on this data directory, and look for no other names.
+   * Keeps a downgrade possible while `isNeeded` returns true. Older Relevo versions expect
+   * directories named `TOPIC-N`. So on a case-sensitive disk, new directories get that name even if
+   * it would be unsafe on macOS or Windows.
    */
   keepUsualWhile(isNeeded: () => boolean): void {
     this.#isUsualNeeded = isNeeded;

@@ -1,13 +1,13 @@
 /**
  * Keeps a reserve free on the disk, for writes that must work even when it is full: checkpoints,
- * indexes, metadata. Free space is measured again before half of it has been used.
+ * indexes, metadata. Free space is measured again before appends have used half of what was free.
  *
  *     roomy ──an append is rejected, or `check` finds nothing above the reserve──> short (logged once)
  *     short ──`check` finds enough room, and nothing was rejected since the last──> roomy (logged once)
  *
  * While the disk is short, each append is still checked on its own, and accepted if there is room
- * for it. What consumers need to go on may use half of the reserve: the logs of coordinators, and the
- * markers that end transactions.
+ * for it. Coordinators' logs and transaction markers may use half of the reserve, because
+ * consumers cannot make progress without them.
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
@@ -25,7 +25,7 @@ export const ROOM_AGAIN_BYTES: number = 2 ** 20;
 export const HOW_TO_FREE_SPACE: string =
   'delete topics, empty those that have been read (relevo topic delete-records TOPIC --before latest), ' +
   'remove other files from the disk, or enlarge it';
-/** The share of the disk's reserve that coordinators' logs and transaction markers may use. */
+/** On a full disk, coordinators' logs and transaction markers may use this fraction of the reserved space. */
 const USABLE_SHARE = 0.5;
 /**
  * The fraction of the reserved disk space that may be used temporarily to compact a coordinator's
@@ -62,7 +62,7 @@ export class FreeSpace implements Fullness {
   /** Bytes that may still be appended before free space is measured again. */
   #allowanceBytes = 0;
   #freeBytes = 0;
-  /** Size of the largest rejected append. Undefined if there is no shortage of disk space. */
+  /** While the disk is short of space, the size of the largest append rejected so far; otherwise undefined. */
   #neededBytes: number | undefined;
   #hasRefused = false;
 
@@ -129,10 +129,7 @@ export class FreeSpace implements Fullness {
     return true;
   }
 
-  /**
-   * Whether a temporary file of this size would leave the reserve free. Unlike `take`, it does not
-   * report a shortage.
-   */
+  /** Whether a temporary file of this size fits on the disk. `usesReserve` lets it use part of the reserved space. */
   hasRoomFor(bytes: number, usesReserve = false): boolean {
     const spare = this.#tryMeasure();
     return (
@@ -154,8 +151,8 @@ export class FreeSpace implements Fullness {
   check(): void {
     const spare = this.#tryMeasure();
     if (spare === undefined) return;
-    // Other programs write to the disk too. So limit the bytes that may be appended before the next
-    // measurement to what is free now.
+    // `#allowanceBytes` is how much may be appended without measuring the free space again. Lower
+    // it if other programs have used up disk space meanwhile.
     this.#allowanceBytes = Math.max(0, Math.min(this.#allowanceBytes, spare));
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;

@@ -53,8 +53,9 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
 export class Gaps implements GapLimits {
   #below: Offset;
   /**
-   * The offset up to which `compaction-checkpoint` allowed gaps when it was read; 0 if the file was
-   * damaged. It can exceed the log end offset on a follower that is still copying a compacted log.
+   * According to the file `compaction-checkpoint` at start-up, compaction may have removed batches
+   * below this offset. It is 0 if the file was damaged. Unlike `below`, it is not capped at the log
+   * end offset.
    */
   statedBelow: number;
   /** The offset up to which the last compaction has cleaned the log. */

@@ -1,6 +1,7 @@
 /**
- * Shares an expensive action among its callers. Each caller is served by a run that starts after
- * its call: all who call during a run share the next one.
+ * Lets concurrent callers share one run of an expensive action, such as an fsync. A caller never
+ * joins a run that has already begun: it waits for the next run, together with all other new
+ * callers.
  */
 export class GroupCommit {
   readonly #run: () => Promise<void>;

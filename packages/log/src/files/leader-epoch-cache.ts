@@ -37,7 +37,7 @@ export class LeaderEpochCache {
     return cache;
   }
 
-  /** Builds a cache from ordered entries that did not come from `leader-epoch-checkpoint`. */
+  /** Builds a cache from `entries`, which must be in offset order, and marks it as not yet saved. */
   static of(entries: readonly EpochEntry[]): LeaderEpochCache {
     const cache = new LeaderEpochCache();
     for (const { epoch, startOffset } of entries) cache.begin(epoch, startOffset);
@@ -73,7 +73,7 @@ export class LeaderEpochCache {
     const latest = this.latestEpoch;
     if (epoch === latest || epoch === NO_LEADER_EPOCH) return;
     assert(epoch > latest, 'leader epochs never decrease', { epoch, latest });
-    // Removes an epoch without records that started at the same offset.
+    // If the previous epoch starts at this offset too, it has no records, so remove it.
     this.truncateTo(startOffset);
     // Most logs have one epoch, and `push` would reserve room for 16 more.
     if (this.#entries.length === 0) this.#entries = [{ epoch, startOffset }];

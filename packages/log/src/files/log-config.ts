@@ -42,8 +42,8 @@ export interface LogConfig {
    */
   readonly maxCompactionLagMs: number;
   /**
-   * `message.timestamp.after.max.ms`: batches with a create time further ahead of the leader's
-   * clock are rejected, because they would be kept too long. Default: 1 h.
+   * `message.timestamp.after.max.ms`: how far a record's timestamp may be ahead of the leader's
+   * clock. Later timestamps are rejected, because retention would keep them too long. Default: 1 h.
    */
   readonly timestampAfterMaxMs?: number;
   /**

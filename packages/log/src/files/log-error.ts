@@ -31,7 +31,7 @@ export interface LogErrorFacts {
 
 const facts = (code: ErrorCode, meaning: string): LogErrorFacts => ({ code, meaning });
 
-/** What each kind means, and the error code that a client gets. README.md repeats the meanings. */
+/** For each kind of log error, the error code that a client gets and a description. */
 export const LOG_ERRORS: Readonly<Record<LogErrorKind, LogErrorFacts>> = {
   corrupt: facts('STORAGE_ERROR', 'durable data is damaged or missing; nothing is truncated'),
   offline: facts(

@@ -45,8 +45,8 @@ export function partitionDirectory(topic: string, partition: number): string {
 }
 
 /**
- * The directory name with a digest of the topic, used where the usual name is not portable. It is
- * unique even if case is ignored, and is never a Windows device name.
+ * Builds a directory name that contains a hash of the topic name. It is used if `TOPIC-N` is too
+ * long, differs from another directory only in case, or is a device name on Windows.
  */
 export function digestDirectory(topic: string, partition: number): string {
   const beginning = `${isDeviceName(topic) ? '_' : ''}${topic.slice(0, BEGINNING_CHARS)}`;
@@ -61,7 +61,7 @@ const digestOf = (topic: string): string => sha256Hex(utf8Encode(topic));
 /** Whether Windows takes the name for a device: `nul.1-0` is the device `nul` with an extension. */
 export const isDeviceName = (name: string): boolean => DEVICE.test(name);
 
-/** The topic name for `partition.metadata`. Undefined if the name of the directory contains it. */
+/** Returns the topic name if it must be stored in `partition.metadata`, because the directory name is hashed. */
 export const statedTopic = (directory: string, topic: string): string | undefined =>
   directory.includes(SEPARATOR) ? topic : undefined;
 
@@ -104,9 +104,7 @@ export interface Leftover {
   readonly directory: string;
   /** The log's topic id; undefined if unknown. */
   readonly topicId: Uuid | undefined;
-  /**
-   * The partition name. Undefined for a `.set-aside` directory, kept for an operator to inspect.
-   */
+  /** The partition name, such as `orders-3`. Undefined if the directory was set aside for inspection. */
   readonly name: string | undefined;
   /**
    * A crash interrupted the directory's creation: nothing in it was ever synced, not even the

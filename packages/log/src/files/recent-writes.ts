@@ -24,9 +24,7 @@ interface Mark {
 
 export class RecentWrites {
   readonly #count: WriteCount;
-  /**
-   * Offsets of this log, each with the broker's count of written bytes at its append. Oldest first.
-   */
+  /** Samples of appends, oldest first: the offset, and how many bytes all logs had written by then. */
   #marks: Mark[] = [];
 
   constructor(count: WriteCount) {

@@ -30,13 +30,13 @@ const FIXED_BYTES = 64;
 const EPOCH_BYTES = 12;
 
 export interface RecoveryStart {
-  /** The file covers everything below this offset. */
+  /** The offset from which crash recovery can start reading the log. */
   readonly offset: Offset;
   /** Base offset of the segment with the last record below `offset`. */
   readonly baseOffset: Offset;
   /** The byte position in the segment at which the last batch below `offset` ends. */
   readonly position: number;
-  /** Epochs that start below `offset`. */
+  /** The log's leader epochs up to the offset from which crash recovery starts reading. */
   readonly epochs: readonly EpochEntry[];
   /** Index entries for the batches below `position`. */
   readonly offsetIndex: Uint8Array;
@@ -159,8 +159,9 @@ export class RecoveryStarts {
   }
 
   /**
-   * Deletes the `.recovery` files above `end`, because the log was truncated there or may be. True
-   * if files were deleted; these may come back until the directory is synced.
+   * Deletes the `.recovery` files (saved starting points for crash recovery) for offsets above
+   * `end`. Returns whether there were any. The deletion is durable only once the directory is
+   * synced.
    */
   truncateTo(end: Offset): boolean {
     let hasRemoved = false;

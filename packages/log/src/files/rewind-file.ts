@@ -24,7 +24,7 @@ export const encodeRewind = ({ obeyedEpoch, isEmptying, filler }: RewindProgress
     ...(filler ? [`filler ${filler.join(' ')}`] : []),
   ]);
 
-/** Reads the log's progress in rewinds (removals of committed records). A missing or damaged file means none. */
+/** Reads the file that tracks deliberate removals of committed records. A damaged file is treated as empty. */
 export function readRewind(disk: Disk, directory: string): RewindProgress {
   const bytes = readHint(disk, `${directory}/${REWIND_FILE}`);
   const lines = ((bytes && decodeCheckpoint(bytes)) ?? []).map((line) => line.split(' '));

@@ -1,7 +1,6 @@
 /**
- * Long disk work, written as a generator that yields each step it must wait for: a read or a sync.
- * The caller runs the steps either blocking, or asynchronously with pauses. So the same recovery
- * code can run without delaying heartbeats when many logs are recovered.
+ * Lets the same disk code, such as log recovery, run either synchronously or asynchronously. The
+ * code is a generator that yields each read or sync as a `Step`, which the caller executes.
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
@@ -26,7 +25,7 @@ export interface Pace {
   yieldIfDue(): Promise<void> | undefined;
 }
 
-/** The pace of work that is too short to need pauses. */
+/** Never pauses to let the event loop run. Use it for short tasks. */
 export const NO_PACE: Pace = { yieldIfDue: () => undefined };
 
 /** Runs all steps, blocking. */
@@ -57,7 +56,7 @@ export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Pro
 /** A step that does nothing, so that long computations can yield to the event loop. */
 export const PAUSE: Step = { isShort: true, now: () => undefined, later: () => Promise.resolve() };
 
-/** Reads up to this size are cheaper blocking than on a thread. */
+/** Up to this size, a synchronous read costs less than handing the read to the thread pool. */
 export const SHORT_READ_BYTES = 16_384;
 
 /** Reads a whole file that can be rebuilt. Undefined if it is missing or unreadable. */

@@ -28,18 +28,12 @@ export class SyncedSegment {
     return this.#offset;
   }
 
-  /**
-   * The lowest offset to which the log can be truncated without invalidating its `N.synced` file,
-   * which says that segment N exists. That is N + 1, or 0 if there is no such file.
-   */
+  /** The log must reach at least this offset, according to its marker file `N.synced`; 0 without one. */
   get needs(): number {
     return this.#offset === undefined ? 0 : this.#offset + 1;
   }
 
-  /**
-   * Records in an `N.synced` file that the newest segment, with base offset `base`, and all before
-   * it are durable.
-   */
+  /** Creates the empty file `<base>.synced`, as evidence that this segment exists and earlier ones are synced. */
   reached(base: Offset): void {
     const before = this.#offset;
     if (before !== undefined && before >= base) return;
@@ -65,8 +59,8 @@ export class SyncedSegment {
   }
 
   /**
-   * Call it before segments below `base` are deleted. Removes an `N.synced` file that belongs to
-   * one of them, durably. There is such a file if no newer segment was synced yet.
+   * Call it before the segments below offset `base` are deleted. If a file `N.synced` says that one
+   * of them must exist, durably removes that file, so that recovery does not report a lost segment.
    */
   beforeDeletingBelow(base: Offset): void {
     if (this.#offset === undefined || this.#offset >= base) return;

@@ -41,7 +41,7 @@ const HEADER_BYTES = 27;
 const SEGMENT_BYTES = 8;
 const END = 0xa5;
 const KINDS = [undefined, 'journalBacked', 'release', 'append'] as const;
-/** Size of an entry without its key, segment and records. */
+/** The size of a journal entry's fixed fields: its header and its end byte. */
 const ENTRY_OVERHEAD = HEADER_BYTES + 1;
 const SECTOR_BYTES = 512;
 
@@ -136,7 +136,7 @@ export interface BadPlace {
    * (topic id, topic and partition). Undefined if it may be any log.
    */
   readonly key: number | undefined;
-  /** The entry that seems to begin in the invalid range. Any part of it may be wrong. */
+  /** A best-effort decoding of the damaged journal entry. Any of its fields may be wrong. */
   readonly remains?: { readonly log: LogKey; readonly entry: Entry } | undefined;
 }
 
@@ -220,8 +220,8 @@ function nextEntry(file: Uint8Array, from: number, crc32c: Crc32c): number | und
 }
 
 /**
- * Whether the journal file ends in the middle of the entry at `from`. Zeros at `from`, which lost
- * writes leave, are skipped first.
+ * Whether the journal entry at byte position `from` is cut off by the end of the file. Skips
+ * leading zeros, which a write that was lost in a power cut leaves behind.
  */
 function endsWithin(file: Uint8Array, from: number): boolean {
   let at = from;

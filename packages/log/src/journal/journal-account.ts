@@ -13,11 +13,11 @@ import type { JournalFile } from './journal-file.ts';
 import type { JournalFiles } from './journal-files.ts';
 import type { AppendEnd, FoundLog } from './journal-reader.ts';
 
-/** The accounts of all logs of a journal. */
+/** The journal's bookkeeping for all logs. A `JournalAccount` tracks the journal entries of one log. */
 export interface Accounts {
-  /** The accounts with entries that a restart would replay, by partition name. */
+  /** The journal state of each log that has entries to replay after a restart, by partition name. */
   readonly byName: Map<string, JournalAccount>;
-  /** The journal state of the logs that are checked every second, so that idle logs can be flushed. */
+  /** The logs that are checked for idleness every second. An idle log gets its own files synced. */
   readonly watched: Set<JournalAccount>;
 }
 
@@ -35,8 +35,8 @@ export class JournalAccount {
   #key: EncodedKey | undefined;
   /**
    * The number of the oldest journal file with records that are not durable in the log's own files
-   * yet. `#neededAfterFlush` is the file with the log's first entry since `flushBegins`, and
-   * `#lastFile` the one with its last entry.
+   * yet. `#neededAfterFlush` is the value that it will have once the running sync of those files
+   * ends.
    */
   #neededFrom = Infinity;
   #neededAfterFlush = Infinity;
@@ -71,15 +71,12 @@ export class JournalAccount {
   get isLive(): boolean {
     return this.#lastFile >= this.#files.oldestNumber;
   }
-  /** Where the log's last journaled append ends. Undefined if a restart would replay no append. */
+  /** The segment and byte position at which the log's last append in the journal ends, if there is one. */
   get lastAppend(): AppendEnd | undefined {
     return this.isLive ? this.#lastAppend : undefined;
   }
 
-  /**
-   * Initialises the account from the log's journal entries that were found at start-up. Cancelled
-   * entries still count as replayable, because their cancellation may be only in the page cache.
-   */
+  /** Initialises this log's journal state from the entries found at start-up. */
   adopt({ neededFrom, lastFile, lastAppend }: FoundLog): void {
     this.#neededFrom = neededFrom;
     this.#lastFile = lastFile;
@@ -88,7 +85,7 @@ export class JournalAccount {
     this.watch();
   }
 
-  /** Starts a periodic check that cancels the log's journal entries once it is idle. Call it when it gets files. */
+  /** Starts checking every second whether this log is idle, so that its journal entries can be dropped. */
   watch(): void {
     this.#accounts.watched.add(this);
   }
@@ -115,9 +112,8 @@ export class JournalAccount {
 
   /**
    * Appends records to a new log that exists only in the journal; `before` is its content so far.
-   * The records are written at once, because no other file has them. If the journal has rolled to a
-   * new file, the whole log is written again, because the end of the previous file may not be
-   * synced. Throws a DiskError.
+   * If the journal has rolled to a new file, writes `before` again too, because a power cut could
+   * still destroy the end of the previous file. Throws a DiskError.
    */
   write(before: Uint8Array, records: Uint8Array): void {
     if (this.#files.active().number === this.#lastFile)
@@ -193,8 +189,8 @@ export class JournalAccount {
   }
 
   /**
-   * Cancels the log's entries in the background and ignores disk errors. Use it only for entries
-   * that do no harm if they are replayed.
+   * Marks the log's journal entries as obsolete, in the background. Disk errors are ignored, so use
+   * it only if replaying those entries after a restart would do no harm.
    */
   releaseLater(): void {
     this.release(false).catch((error: unknown) => {

@@ -51,7 +51,7 @@ export class JournalBackedMemory {
     return bytes <= FIRST_BYTES_MAX && this.usedBytes + bytes <= this.#bytesMax;
   }
 
-  /** Whether the existing logs that are stored only in memory and the journal may together grow by `bytes`. */
+  /** Whether the journal and the memory budget have room for `bytes` more, in logs that have no files yet. */
   hasRoomFor(bytes: number): boolean {
     return this.#files.hasRoom && this.usedBytes + bytes <= 2 * this.#bytesMax;
   }
@@ -67,7 +67,7 @@ export class JournalBackedFile implements DiskFile {
   #cuts = 0;
   #real: DiskFile | undefined;
 
-  /** `content`: the log's bytes that are already in the journal. The array is used directly, not copied. */
+  /** Creates an in-memory segment file. Its initial `content` must already be in the journal, and is not copied. */
   constructor(
     path: string,
     account: JournalAccount,
@@ -157,8 +157,7 @@ export class JournalBackedFile implements DiskFile {
       this.#real.truncate(size);
       return;
     }
-    // The size is already right if the caller is undoing a failed write, because such a write
-    // leaves the content in memory unchanged.
+    // There is nothing to remove. This happens when the caller rolls back a failed write.
     if (size === this.#size) return;
     this.#account.write(this.#bytes.subarray(0, size), NOTHING);
     this.#resize(size);

@@ -1,20 +1,19 @@
 /**
- * Decides whether a log's appends are made durable through the broker's journal or by syncing the
- * log's own segment. The journal shares one sync among all logs, but each byte is written twice. A
- * *round* is what the log appends between two syncs. The choice assumes that the next round
- * resembles the previous round.
+ * Decides how a log's appends are made durable: by syncing the log's own segment, or by copying
+ * them to the broker's journal. One sync of the journal serves all logs, but each byte is written
+ * twice. So the journal is chosen if the log appended little between its last two syncs.
  */
 import type { WriteCount } from '../files/recent-writes.ts';
 
 /**
- * Appends go through the journal only if their average batch is at most this large. If no other log
- * is being written to, this also limits their total size between two syncs. Writing this much twice
- * (journal and segment) costs about as much as a separate write or sync of the segment.
+ * A log uses the shared journal only if its batches are at most this large on average. For larger
+ * batches, writing them twice (journal and segment) costs more than syncing the segment. If no
+ * other log is active, the limit applies to the total that the log appends between two syncs.
  */
 const SMALL_BYTES = 48 * 2 ** 10;
 /**
- * The most bytes of small batches that a log sends through the journal between two syncs, while
- * other logs share the journal's sync.
+ * If a log appends more than this between two syncs, it syncs its own segment instead of using the
+ * shared journal. This limit applies while other logs are being written to as well.
  */
 const SHARED_BYTES_MAX = 256 * 2 ** 10;
 

@@ -1,10 +1,10 @@
 /**
- * One file of the journal, the write-ahead log that all partitions of a broker share. Entries
- * collect in memory. Each sync writes, with one call, all entries that were appended while the
- * previous sync ran. After a failed write or sync, nothing more is appended.
+ * One file of the journal, the write-ahead log that all partitions of a broker share. Entries are
+ * buffered in memory, and each sync writes them in one background call. After a failed write or
+ * sync, nothing more is appended.
  *
- * That write runs off the event loop. A blocking write that overtakes it writes its bytes too, so
- * that a killed process leaves no gap before an entry that it has handed to the page cache.
+ * A synchronous write during a background write also repeats the background write's bytes.
+ * Otherwise, killing the process could leave a hole in the file before the newer entries.
  */
 import { assert } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
@@ -34,8 +34,8 @@ export class JournalFile {
   #lastSyncBytes = 0;
   #failure: DiskError | undefined;
   /**
-   * How many bytes of the file can still be durable after a failure: after a failed write, those
-   * written before it; after a failed sync, only those already synced.
+   * After a disk error, a request to sync the file beyond this byte position fails. It is the size
+   * written so far if a write has failed, and the size synced so far if a sync has failed.
    */
   #syncableBytes = Infinity;
 
@@ -132,7 +132,7 @@ export class JournalFile {
   async #writeDurably(): Promise<void> {
     const end = this.sizeBytes;
     this.#lastSyncBytes = end;
-    // The bytes are copied, because the next entries reuse their memory.
+    // Copy the bytes, because entries that are appended during the write reuse the same buffer.
     this.#inFlight = new Uint8Array(this.#entries.take());
     try {
       await this.#file.writeDurably?.(this.#inFlight, this.#writtenBytes);

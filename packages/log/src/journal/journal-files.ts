@@ -1,7 +1,7 @@
 /**
- * The files of the write-ahead journal. Each broker start begins a new one. They are deleted oldest
- * first, so that a cancelled entry never outlives the entry that cancels it. `RetainedFiles`
- * shrinks the files that cannot be deleted because offline logs still need them.
+ * Manages the files of the write-ahead journal. Each broker start begins a new file. Files are
+ * deleted oldest first: an entry can mark earlier entries as obsolete, and if it were deleted
+ * before them, a restart would replay them.
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
@@ -18,8 +18,8 @@ import type { OfflineLog } from './retained-files.ts';
  */
 const FULL_FILES_MAX = 4;
 /**
- * The journal refuses appends while this many closed files, of any size, await deletion. Each
- * failed write or sync closes a file early.
+ * The journal refuses appends while this many old files await deletion. A size limit alone is not
+ * enough, because each disk error starts a new file, which can leave many small files.
  */
 const FILES_MAX = 32;
 
@@ -41,10 +41,7 @@ export class JournalFiles {
    */
   readonly #sealed: StoredFile[];
   readonly #trimming: GroupCommit = new GroupCommit(() => this.#trim());
-  /**
-   * Asks the next trim to rewrite the files numbered below `below`, keeping only what the `offline`
-   * logs need.
-   */
+  /** A pending request to shrink the journal files numbered below `below` to the entries of `offline` logs. */
   #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
   readonly #scrub: JournalScrub;
   #retained: RetainedFiles | undefined;
@@ -72,8 +69,8 @@ export class JournalFiles {
     return this.#sealed[0]?.number ?? this.#activeNumber;
   }
   /**
-   * Journal files numbered below this value should be deleted now, because the files that are no
-   * longer written are too many, too large or retired. 0 if there is no hurry.
+   * Journal files with a number below this one should be deleted soon, because old files have piled
+   * up or their deletion was requested. It is 0 if there is no hurry.
    */
   get overdueBelow(): number {
     const isOverdue =
@@ -101,16 +98,16 @@ export class JournalFiles {
     this.#acceptsAppends = true;
   }
 
-  /** Makes all present files overdue for deletion. Returns the number of the next file. */
+  /** Schedules all current journal files for prompt deletion. Returns the number that the next file will get. */
   retire(): number {
     this.#seal();
     return (this.#retiredBelow = this.#activeNumber);
   }
 
   /**
-   * Verifies the sizes of all journal files, and the CRCs in the next chunk of one file. On damage,
-   * it schedules all journal files for deletion, which makes the logs write their records from
-   * memory to their own files. Do not call it during a `trim`.
+   * Checks the journal for damage: the sizes of all files, and the CRCs in one more chunk per call.
+   * On damage, the logs are made to save their records, which they still have in memory, in their
+   * own files. Do not call it while `trim` is deleting journal files.
    */
   async check(): Promise<void> {
     const files = [...this.#sealed, this.#active];
@@ -142,8 +139,8 @@ export class JournalFiles {
   active(): JournalFile {
     const { disk, root, crc32c, fileBytes } = this.#deps;
     const active = this.#active;
-    // A size limit of 0 turns the journal off, but entries from an earlier run must still be
-    // cancelled by writing "release" entries. The file for those never counts as full.
+    // A size limit of 0 means that the journal is turned off. A file is then still needed, to mark
+    // entries from before the restart as obsolete. That file never counts as full.
     const isFull = fileBytes > 0 && (active?.sizeBytes ?? 0) >= fileBytes;
     if (active !== undefined && active.failure === undefined && !isFull) return active;
     this.#seal();

@@ -45,13 +45,14 @@ export interface FoundLog extends LogKey {
    */
   isDamaged: boolean;
   /**
-   * The places where the log may lack records because journal entries are damaged. Each is given by
-   * the segment and byte position at which the missing range ends.
+   * For each damaged journal entry that may belong to this log, the segment and byte position at
+   * which the entry's records ended. If the segment file is shorter than that, the log has lost
+   * records.
    */
   gaps: AppendEnd[];
-  /** Entries may be missing, because of a power cut or because the disk lost synced data. */
+  /** Whether some of this log's journal entries may be missing, after a power cut or disk damage. */
   mayLack: boolean;
-  /** The number of the oldest journal file that the log needs; see `JournalAccount`. */
+  /** The number of the oldest journal file that has entries to replay for this log. */
   neededFrom: number;
   lastFile: number;
   lastAppend: AppendEnd | undefined;
@@ -88,8 +89,8 @@ export function readJournal(
   const present = new Set(listing.map(({ name }) => name));
   for (const log of reader.logs.values()) {
     const directory = (): string => `${root}/${names.of(log)}`;
-    // A new log exists only in the journal until it gets a directory. That directory gets its final
-    // name only once it has all records, so if it exists, the log's journal entries are obsolete.
+    // A new log is stored only in the journal, and later copied to its own directory. The directory
+    // appears only when the copy is complete. So if it exists, ignore the log's journal entries.
     if (log.isJournalBacked && present.has(names.of(log))) release(log);
     log.isDamaged ||= log.gaps.some((gap) => endsBefore(disk, directory(), log, gap));
   }
@@ -97,8 +98,8 @@ export function readJournal(
 }
 
 /**
- * Whether the segment's file ends before position `end`. False if it is missing or cannot be read:
- * recovery judges those cases.
+ * Whether the segment file is shorter than `end` bytes. Returns false for a missing or unreadable
+ * file, which log recovery deals with later.
  */
 function endsBefore(
   disk: Disk,
@@ -127,11 +128,11 @@ export class JournalReader {
   readonly logs: Map<string, FoundLog> = new Map();
   readonly #crc32c: Crc32c;
   readonly #logger: Logger | undefined;
-  /** A power cut has removed unsynced entries. */
+  /** Whether the journal has a half-written entry, as a power cut leaves behind. */
   #isTorn = false;
   /**
-   * The logs that have damaged journal entries, each identified by the CRC of its key. The value
-   * undefined stands for damage that could belong to any log; see `BadPlace`.
+   * Identifies the logs that have damaged journal entries, by the CRC of their topic id, topic and
+   * partition. Contains undefined if the log of some damaged entry is unknown.
    */
   readonly #damaged: Set<number | undefined> = new Set();
 
@@ -192,10 +193,10 @@ export class JournalReader {
     const isJournalBacked = kind === 'journalBacked';
     const isWholeLog = isJournalBacked && position === 0;
     if (log?.topicId !== key.topicId || log.isJournalBacked !== isJournalBacked || isWholeLog) {
-      // A new log without files of its own (journal-backed) exists only as journal entries. If its
-      // first entry is missing, and the journal has damage that could belong to any log, count this
-      // log as damaged. If the damage identifies its log, the list of expected logs in
-      // `durable-logs` reveals the loss instead.
+      // A log without files of its own must have a journal entry that starts at byte 0. If that
+      // entry is missing, and the journal has a damaged entry of an unknown log, assume that it was
+      // this log's. (If the damaged entry's log is known, the check against `durable-logs` finds
+      // the loss.)
       const isDamaged = isJournalBacked && !isWholeLog && this.#damaged.has(undefined);
       const { name, topic, partition, topicId } = key;
       log = {
@@ -227,17 +228,17 @@ export class JournalReader {
     )
       log.gaps.push({ segment, end: position });
     if (isJournalBacked && position > endOf(last)) {
-      // Earlier journal entries of this log are missing. If a power cut has removed them, neither
-      // they nor this entry were synced. Otherwise the log is damaged.
+      // This entry starts beyond the end of the log's previous entry, so entries are missing. After
+      // a power cut (`#isTorn`) that is expected for unsynced entries. Otherwise it is damage.
       log.mayLack = true;
       log.isDamaged ||= !this.#isTorn;
     } else replaceFrom(log.entries, entry);
   }
 
   /**
-   * Handles a damaged journal entry that still looks like an append. Adds an empty entry where the
-   * append seems to end, so that the missing records are noticed even if the log has no later
-   * entry. The empty entry must not replace a valid one.
+   * Handles a damaged journal entry whose log and byte range can still be decoded. Adds an empty
+   * placeholder entry at the end of that range. Missing records are detected as a gap before an
+   * entry, so without the placeholder, damage to a log's last entry would go unnoticed.
    */
   #remains({ isTorn, remains }: BadPlace, file: number): void {
     if (isTorn || remains === undefined) return;

@@ -1,14 +1,14 @@
 /**
- * Reads the journal back in the background, piece by piece and again and again, to find changed bytes
- * while the logs still have their records in memory. It reads only files that this process has
- * written: older ones may be torn, and a start copies the journal-backed logs out of them.
+ * Continually verifies the journal files in the background, to find damage while the logs still
+ * have their records in memory. Skips files from before the last restart: a crash may have left
+ * them half-written, and new logs were copied out of them at start-up.
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';
 import { intactBytes, statedBytes } from './entries.ts';
 import type { JournalFile } from './journal-file.ts';
 
-/** At one piece a second, a full journal file is read in about four minutes. */
+/** How many bytes of the journal are verified per second. A full file takes about four minutes. */
 const PIECE_BYTES = 128 * 2 ** 10;
 
 export class JournalScrub {

@@ -1,6 +1,6 @@
 /**
- * The write-ahead journal of a data directory: one sync of it makes the small appends of all logs
- * durable. README.md explains its rules. This class knows which logs have entries.
+ * The write-ahead journal that all logs of a data directory share. Logs copy their small appends to
+ * it, so that a single fsync makes all of them durable. See README.md for details.
  */
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -104,9 +104,9 @@ export class Journal {
   }
 
   /**
-   * Copies the logs that exist only in journal files of an earlier run to a new journal file,
-   * durably and synchronously. They can then be opened without creating their directories. After a
-   * DiskError, their old entries remain valid.
+   * At start-up, copies the logs that have no files of their own from the old journal files to a
+   * new one, and syncs it. They can then be opened without creating their directories. If this
+   * throws a DiskError, the old journal files remain valid.
    */
   rewriteJournalBacked(): void {
     const copies = new Map<FoundLog, Uint8Array>();
@@ -130,9 +130,9 @@ export class Journal {
   }
 
   /**
-   * Returns an in-memory segment file for a log that exists only in the journal and was copied by
-   * `rewriteJournalBacked`. Returns undefined for other logs, which need `replay`. Call `opened`
-   * once the log is open, or else close the file.
+   * Returns an in-memory segment file for a log that has no files of its own, and was copied to the
+   * new journal file at start-up. Returns undefined for other logs. The caller must call `opened`
+   * once the log is open, or close the file if opening fails.
    */
   rewrittenFile(account: JournalAccount, path: string): JournalBackedFile | undefined {
     const log = this.#found.get(account.log.name);
@@ -164,8 +164,9 @@ export class Journal {
           'again from there',
       );
     }
-    // From now on the log must not be opened from the journal alone. Even a failed replay may
-    // create its directory, and a restart that finds the directory ignores such journal entries.
+    // The replay may create the log's directory, even if it fails later. A restart would then use
+    // the directory, and ignore records stored only in the journal. So stop treating the log as
+    // journal-only.
     log.isRewritten = false;
     account?.watch();
     yield* replay(log, this.#deps);
@@ -173,9 +174,9 @@ export class Journal {
   }
 
   /**
-   * Writes a failed or damaged log's buffered or journaled appends to its segments, before its
-   * directory is set aside. A disk error is only logged, so that it does not keep the partition
-   * from being replicated again.
+   * Before a failed log is set aside for inspection, writes the records that are only in memory or
+   * in the journal to its segment files. A disk error is only logged, so that the replica can still
+   * be rebuilt from the leader.
    */
   *salvage(name: string): Steps<void> {
     const account = this.#accounts.byName.get(name);

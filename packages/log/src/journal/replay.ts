@@ -55,7 +55,7 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
       yield syncDirectoryStep(disk, aside);
       disk.rename(aside, directory);
     } catch (error) {
-      // Remove the half-built directory now: the log may be deleted before replay is tried again.
+      // Remove the temporary directory now, because there may be no retry that would clean it up.
       disk.removeTree(aside);
       throw error;
     }
@@ -64,8 +64,8 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
 }
 
 /**
- * Writes a log's journaled appends to its segment files, and syncs them. A missing segment is
- * skipped: recovery knows whether it was deleted or lost.
+ * Writes a log's journal entries to its segment files, and syncs them. Skips missing segments: log
+ * recovery decides later whether they were deleted on purpose or lost.
  */
 export function* completeSegments(
   log: LogKey & Pick<FoundLog, 'entries'>,
@@ -131,11 +131,7 @@ function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   for (const run of runsOf(entries.filter(fits))) file.write(recordsOf(run.entries), run.position);
 }
 
-/**
- * The length in bytes of the common prefix of two arrays, rounded down to a multiple of four. It
- * speeds up replay after a killed process, when nearly all journaled bytes are already in the
- * segment.
- */
+/** The length in bytes of the common prefix of two arrays, rounded down to a multiple of four. */
 function equalWords(one: Uint8Array, other: Uint8Array, length: number): number {
   const a = new DataView(one.buffer, one.byteOffset);
   const b = new DataView(other.buffer, other.byteOffset);

@@ -22,19 +22,16 @@ export interface OfflineLog {
 const NOTHING = new Uint8Array(0);
 
 export class RetainedFiles {
-  /**
-   * Journal files up to this number have already been filtered, so that they keep only the entries
-   * that offline logs need.
-   */
+  /** The number of the last journal file that was rewritten to contain only what offline logs need. */
   compactedTo = 0;
   readonly #disk: Disk;
   readonly #crc32c: Crc32c;
   readonly #offline: ReadonlySet<string>;
   readonly #lastFile: number;
   /**
-   * Ids of online logs that still have obsolete entries in journal files that were kept unfiltered.
-   * When a later file is filtered, such a log's `release` entry must be kept, because it tells
-   * recovery to ignore the obsolete entries.
+   * The ids of online logs that have obsolete entries in damaged journal files, which are never
+   * rewritten. Later files must keep these logs' `release` entries, which tell recovery to ignore a
+   * log's earlier entries.
    */
   #unreleased: ReadonlySet<string> = new Set();
 
@@ -52,10 +49,9 @@ export class RetainedFiles {
   }
 
   /**
-   * Durably rewrites a journal file with only the entries that must stay for offline logs. Call it
-   * for the files in order, once no online log needs them. Returns the file's new size, or 0 if it
-   * was deleted. `isOwn` says that this process wrote the file. After a DiskError, the call can be
-   * repeated.
+   * Durably rewrites a journal file so that it contains only what offline logs need. Call it oldest
+   * file first, once no online log needs the file. `isOwn` is true if this process wrote the file.
+   * Returns the new size, or 0 if the file was deleted. Can be retried after a DiskError.
    */
   async compact({ number, path }: StoredFile, isOwn: boolean): Promise<number> {
     const disk = this.#disk;
@@ -74,9 +70,9 @@ export class RetainedFiles {
   #select(bytes: Uint8Array, number: number): { kept: Uint8Array; unreleased: Set<string> } {
     const writer = new EntryWriter(this.#crc32c);
     const unreleased = new Set(this.#unreleased);
-    // `stays`: this journal file must be kept unfiltered. `unreleased`: the logs whose entries
-    // would then need a `release` entry in a later file to cancel them. A `release` in this file
-    // does not count, because the file may not be synced.
+    // If the file has invalid bytes, it may have to be kept unchanged (`stays`), including the
+    // obsolete entries of online logs. Collect those logs in `unreleased`, so that later files keep
+    // the entries that tell recovery to ignore the obsolete ones.
     const whole = { stays: false, unreleased: new Set(unreleased) };
     scanEntries(bytes, this.#crc32c, {
       entry: (log, entry) => {
@@ -87,10 +83,9 @@ export class RetainedFiles {
         if (!isOffline) whole.unreleased.add(id);
       },
       bad: ({ isTorn, remains }) => {
-        // Keep a damaged journal file unfiltered. Keep a torn file (an interrupted write)
-        // unfiltered only if offline logs have entries in it or in a later file. Otherwise each
-        // further power cut would leave one more file behind. The file `failed-logs` lists the logs
-        // that the power cut may have hit.
+        // Keep a damaged file unchanged, so that the next start sees the damage again. If a power
+        // cut has merely interrupted a write (`isTorn`), do so only if offline logs have entries in
+        // this or a later file. Otherwise every power cut would leave one more file behind.
         whole.stays ||= !isTorn || number <= this.#lastFile;
         if (remains !== undefined) whole.unreleased.add(idOf(remains.log));
       },

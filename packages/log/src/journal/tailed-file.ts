@@ -46,7 +46,7 @@ export class TailedFile implements DiskFile, Tail {
     return this.#length > 0;
   }
 
-  /** Appends to the buffer in memory, or to the file if there is no memory for the bytes. */
+  /** Buffers an append in memory. If the buffer cannot grow enough, writes to the file instead. */
   collect(bytes: Uint8Array, position: number): void {
     if (!this.#makeRoom(this.#length + bytes.length)) this.writeTail();
     if (!this.#makeRoom(bytes.length)) return this.#file.write(bytes, position);
@@ -133,7 +133,7 @@ export class TailedFile implements DiskFile, Tail {
     this.#file.close();
   }
 
-  /** How many bytes of a range are in the file itself, before the buffered appends. */
+  /** How many bytes of this range must be read from the file, because they precede the append buffer. */
   #storedOf(position: number, length: number): number {
     return this.hasTail ? Math.max(0, Math.min(length, this.#from - position)) : length;
   }

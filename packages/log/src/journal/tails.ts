@@ -4,14 +4,11 @@
  */
 import type { Pace } from '../files/steps.ts';
 
-/**
- * Buffered appends are written after this many calls of `Tails.step`. With one call per second,
- * that is within 5 s.
- */
+/** Appends that are buffered in memory are written to their segment file after about this many seconds. */
 const AGE_STEPS_MAX = 4;
 
 export interface Tail {
-  /** The number of calls of `Tails.step` since the buffered appends were last written. */
+  /** Roughly how many seconds ago this log's append buffer was last written to its segment file. */
   ageSteps: number;
   /**
    * Writes the buffered appends and frees their memory. If the disk is full, they stay buffered.
@@ -46,7 +43,10 @@ export class Tails {
     this.#reserved.delete(tail);
   }
 
-  /** Writes the buffered appends that are old, or all of them if disk space is low. */
+  /**
+   * Call it every second. Writes out the append buffers that are a few seconds old, or all if the
+   * disk is nearly full.
+   */
   async step(isSpaceLow: boolean, pace?: Pace): Promise<void> {
     const isDue = (tail: Tail): boolean => ++tail.ageSteps >= AGE_STEPS_MAX || isSpaceLow;
     for (const tail of [...this.#reserved.keys()].filter(isDue)) {

@@ -15,11 +15,7 @@ export class ContiguousRecords {
     this.#to = nextOffset;
   }
 
-  /**
-   * Returns the start of the range at the end of the log in which every offset is known to hold a
-   * non-transactional record. The caller passes the log's current `endOffset`, because a truncation
-   * may have changed it.
-   */
+  /** Returns an offset from which the log is known to have no gaps and no transactions, up to `endOffset`. */
   startFor(endOffset: number): number {
     return endOffset > this.#to ? endOffset : Math.min(this.#from, endOffset);
   }

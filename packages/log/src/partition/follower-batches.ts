@@ -66,9 +66,9 @@ function headerAt(bytes: Uint8Array, at: number, crc32c: Crc32c): BatchHeader {
 }
 
 /**
- * Splits consecutive batches into groups that each go into one segment. Append each group before
- * taking the next, because `fits` must test the segment that is active by then. A batch that does
- * not fit even alone forms a group of its own.
+ * Splits the leader's batches into groups that can each be appended to one segment. `fits` tests
+ * whether the active segment has room, so append each group before asking for the next. A group has
+ * at least one batch, even if that batch does not fit.
  */
 export function* segmentRuns(
   batches: Uint8Array,

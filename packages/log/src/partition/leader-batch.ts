@@ -25,7 +25,7 @@ interface Place {
   readonly maxBytes: number | undefined;
 }
 
-/** The limits that a producer's batch must meet now, in a log with this configuration. */
+/** Derives the limits for validating a producer's batch from the topic's settings and the current time. */
 export const recordLimitsOf = (
   config: LogConfig,
   wallMs: number,

@@ -14,20 +14,20 @@ import type { LogParts } from './log-parts.ts';
 
 const ZERO = 0 as Offset;
 /**
- * How much the active segment must grow before the next `.recovery` file (a starting point for
- * crash recovery) is written. An eighth of `segment.bytes` applies if that is less. The growth must
- * also be at least an eighth of the segment's current size.
+ * A `.recovery` file lets crash recovery start in the middle of a segment. A new one is written
+ * when the active segment has grown by this many bytes (or `segment.bytes` / 8, if that is less),
+ * and also by at least `START_SHARE` of its size.
  */
 const START_BYTES = 8 * 2 ** 20;
 const START_SHARE = 1 / 8;
-/** Reading a segment of up to this size at each start is cheaper than writing its indexes. */
+/** An active segment up to this size may be closed without index files, because rebuilding them is cheap. */
 const SMALL_SEGMENT_BYTES = 64 * 2 ** 10;
 
 export class LogCheckpoints {
   readonly #log: LogParts;
   /** The highest high watermark that the log's owner has reported. */
   #highWatermark: Offset = ZERO;
-  /** The segment and byte position of the latest `.recovery` file, which may not be written yet. */
+  /** The segment and byte position that were last chosen as a starting point for crash recovery. */
   #start: { readonly baseOffset: Offset; readonly position: number } | undefined;
   #isWritingStart = false;
 
@@ -81,7 +81,7 @@ export class LogCheckpoints {
     return { recoveryPoint: offset, localLogStartOffset, written };
   }
 
-  /** Writes the producer state at the end of the log. Throws a DiskError. */
+  /** Writes a producer snapshot for the log end offset. Throws a DiskError. */
   writeSnapshot(): void {
     const { snapshots, producers, durability } = this.#log;
     for (const path of snapshots.write(this.#log.endOffset, producers)) durability.replaced(path);
@@ -112,9 +112,8 @@ export class LogCheckpoints {
   }
 
   /**
-   * Whether the active segment is small and has no index file. Without that file, the log is
-   * scanned when it is next opened, even after a clean shutdown, so its epoch file may be left
-   * outdated.
+   * Whether the active segment will be scanned when the log is next opened, because it is small and
+   * has no index file. The scan rebuilds its leader epochs, so they need not be saved at shutdown.
    */
   #isScannedAnyway(): boolean {
     const { active } = this.#log.segments;

@@ -146,8 +146,9 @@ export class LogParts implements DurabilityDeps {
   }
 
   /**
-   * Writes the appends that are buffered in memory to the active segment's file. Throws a LogError:
-   * `diskFull`, and they stay buffered for later, or `offline`.
+   * Writes the appends that are buffered in memory to the active segment's file. Throws a LogError
+   * if that fails. On a full disk the appends stay buffered; any other failure takes the log
+   * offline.
    */
   writeTail(): void {
     this.health.assertWritable();
@@ -195,8 +196,8 @@ export class LogParts implements DurabilityDeps {
       if (error instanceof LogError && error.kind === 'diskFull') throw error;
       throw this.health.fail('a sync failed', error, 'sync');
     }
-    // Record in an `N.synced` file that the active segment exists, so that its loss would be
-    // noticed. The first segment needs none: its loss only matters if records are missing too.
+    // Create a marker file for the active segment, so that recovery notices if the segment file
+    // disappears. A log with only one segment needs no marker.
     if (active !== first && generation === this.generation) {
       this.syncedSegment.reached(active.baseOffset);
     }
@@ -249,7 +250,7 @@ export class LogParts implements DurabilityDeps {
     }
   }
 
-  /** Rewrites the small files from memory if they are damaged. Rejects like `EpochFile.write`. */
+  /** Rewrites `partition.metadata` and `leader-epoch-checkpoint` from memory if they are damaged. */
   async #repairSmallFiles(): Promise<void> {
     this.repairMetadata();
     const path = `${this.directory}/${EPOCH_FILE}`;

@@ -139,14 +139,14 @@ export class LogRetention {
     this.#isWaiting = true;
     try {
       await this.#log.commit.request();
-      // Save the current log start offset, not `start`: a DeleteRecords request may have saved a
-      // higher offset during the await, which must not be overwritten with a lower one.
+      // Read the log start offset again before saving it. A DeleteRecords request may have raised
+      // it during the await, and the saved offset must not go back.
       await deps.beginsAt?.(this.#log.startOffset);
       if (health.state === 'online' && generation === this.#log.generation) {
         this.#remove(Math.min(start, durable) as Offset);
       }
     } catch (error) {
-      // The next run of retention tries again. A LogError was already reported.
+      // The next retention run will retry. Do not warn of a LogError, which was already reported.
       const facts = { directory, why: messageOf(error) };
       if (!(error instanceof LogError))
         deps.logger.warn('could not delete old segments yet; will retry', facts);

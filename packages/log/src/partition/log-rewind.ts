@@ -1,8 +1,7 @@
 /**
- * Rewinds a log: removes committed records from its end. The caller runs `cut`, writes the data
- * directory's checkpoints, and calls `finish`. It appends nothing in between, so it can repeat
- * these steps after a crash. `finish` records the completion in a file, because an empty log has no
- * leader epochs that could show it.
+ * Rewinds a log: removes committed records from its end. The caller calls `cut`, writes the data
+ * directory's checkpoints, and calls `finish`, which records the completion in a file. The caller
+ * must not append in between, so that it can safely repeat these steps after a crash.
  */
 import { setInt32 } from '@relevo/record/ints';
 import type { Offset } from '@relevo/base/ids';
@@ -44,15 +43,18 @@ export class LogRewind {
     this.#owner = owner;
   }
 
-  /** The last leader epoch before the log's latest completed rewind (removal of committed records); -1 if none. */
+  /**
+   * A rewind removes committed records and ends the current leader epoch. This is the epoch that
+   * the log's latest completed rewind has ended; -1 if there was none.
+   */
   get obeyedEpoch(): number {
     return this.#progress.obeyedEpoch;
   }
 
   /**
-   * Durably removes the records from `offset` on. Rejects with a DiskError or a LogError. The error
-   * is `corrupt` if the log was compacted beyond `offset`, because the older values of some keys,
-   * which would become current again, may be gone.
+   * Durably removes the records from `offset` on. Rejects with a DiskError or a LogError. Fails as
+   * `corrupt` if the log was compacted beyond `offset`: removing a key's newest value must bring
+   * back its previous value, which compaction may have deleted.
    */
   async cut(offset: Offset, nowMs: number): Promise<void> {
     const [log, owner] = [this.#log, this.#owner];
@@ -62,8 +64,8 @@ export class LogRewind {
     const keepsNothing = batch ? baseOffsetAt(batch) < log.startOffset : offset <= log.startOffset;
     const isEmptying = keepsNothing || this.#progress.isEmptying === true;
     const filler = batch && !isEmptying ? fillerUpTo(batch, offset, log.deps.crc32c) : undefined;
-    // Cancel the log's journal entries before emptying it. After a crash, recovery finishes
-    // deleting the segments, and the old entries must not be replayed into their replacements.
+    // Before emptying the log, mark its journal entries as obsolete. Otherwise recovery after a
+    // crash could replay the removed records into the new, empty segment.
     if (isEmptying) log.durability.releaseJournaledNow();
     if (isEmptying || filler) await this.#store({ ...this.#progress, isEmptying, filler });
     if (isEmptying) owner.truncateFullyAndStartAt(offset);
@@ -77,7 +79,7 @@ export class LogRewind {
     await log.gapsFile.limitTo(isEmptying ? (0 as Offset) : offset);
   }
 
-  /** Durably records that the log has completed all rewinds (removals of committed records) up to this epoch. */
+  /** Durably records that the rewind (removal of committed records) which ended this leader epoch is complete. */
   finish(obeyedEpoch: number): Promise<void> {
     return this.#store({ obeyedEpoch });
   }
@@ -122,8 +124,8 @@ export class LogRewind {
 }
 
 /**
- * If the first batch has no records and starts below `offset`, returns a copy shortened to end just
- * before `offset`. A mirrored topic uses such empty batches to cover offsets that its source lacks.
+ * A mirrored topic uses batches without records to fill offset gaps. If `batches` begins with such
+ * a batch, and it starts below `offset`, returns a copy whose last offset is `offset - 1`.
  */
 export function fillerUpTo(
   batches: Uint8Array,

@@ -46,8 +46,9 @@ export class LogTruncation {
       // A truncation below the recovery point writes `truncation-checkpoint`, so the log's
       // directory must exist.
       if (end < log.recoveryPoint.offset) log.files.makeNow();
-      // Cancel the log's journal entries now: the next append may go to a segment file of the same
-      // name before any sync, and old entries must not be replayed into it.
+      // The truncation empties or deletes the active segment, and new records may soon go to a file
+      // of the same name. Mark the log's journal entries as obsolete first, so that recovery cannot
+      // replay the removed records into that file.
       if (end <= log.segments.active.baseOffset) log.durability.releaseJournaledNow();
       log.recoveryPoint.lower(end, log.syncedSegment.needs);
       log.syncedSegment.truncatedTo(end);

@@ -64,7 +64,7 @@ import { LogRewind } from './log-rewind.ts';
 const ZERO = 0 as Offset;
 const EPOCH_MAX = (2 ** 31 - 1) as LeaderEpoch;
 
-/** The parts of a log that change records which are already stored. */
+/** The components that modify or remove records which are already in the log. */
 interface Rewrites {
   readonly compaction: LogCompaction;
   readonly erasure: LogErasure;
@@ -198,10 +198,7 @@ export class PartitionLog {
   get logEndOffset(): Offset {
     return this.#parts.endOffset;
   }
-  /**
-   * Everything below this offset is durable. With `flushMode: 'os'` it only has to survive the
-   * process.
-   */
+  /** Records below this offset survive a power cut, or with `flushMode: 'os'` at least a process crash. */
   get syncedEndOffset(): Offset {
     const parts = this.#parts;
     // With `flush.mode=os`, records count as synced once they are written to the file. But records
@@ -231,8 +228,9 @@ export class PartitionLog {
     return this.#parts.recoveryPoint.offset;
   }
   /**
-   * If the log was emptied since the last checkpoint, the start offset that it would have after a
-   * crash; otherwise undefined. Recovery ignores the checkpointed start offset of such a log.
+   * If the log was emptied since the last checkpoint, the base offset of its first segment;
+   * otherwise undefined. After a crash, the log would start there, and not at the checkpointed
+   * start offset.
    */
   get startSinceEmptied(): Offset | undefined {
     const { recoveryPoint, segments } = this.#parts;
@@ -279,10 +277,7 @@ export class PartitionLog {
     return this.#parts.gaps.below;
   }
 
-  /**
-   * From this offset on, each offset is known to be a non-transactional record, so a difference of
-   * offsets is a count of records.
-   */
+  /** From this offset on, the log has no gaps and no transactions, so records can be counted by subtracting offsets. */
   get contiguousFrom(): number {
     return Math.max(this.gapsBelow, this.#writer.contiguous.startFor(this.#parts.endOffset));
   }
@@ -309,8 +304,8 @@ export class PartitionLog {
   }
 
   /**
-   * A snapshot of the producers with batches below `offset`, for a replica whose log starts there: it cannot learn of
-   * them from the log.
+   * Encodes the producer state as of `offset`. A follower whose log starts at that offset needs it,
+   * because it lacks the earlier batches from which the state is built.
    */
   producersBelow(offset: Offset): Uint8Array {
     return snapshotBelow(this.#parts.producers, offset, this.#parts.deps.crc32c);
@@ -326,10 +321,9 @@ export class PartitionLog {
   }
 
   /**
-   * Prepares the log for appends: creates a new log's files, or verifies those that an idle log has
-   * closed. Concurrent calls share one run. Rejects with a LogError; it can be retried unless the
-   * log is offline. Pass `urgent` if somebody is already waiting, such as a leader for this
-   * follower.
+   * Prepares the log for appends: creates the files of a new log, or verifies the files that were
+   * closed while the log was idle. Only a few logs do this at a time; `urgent` ones go first.
+   * Rejects with a LogError, and can be retried unless the log is offline.
    */
   make(priority: Priority = 'normal'): Promise<void> {
     return this.needsCheck ? this.#quietFiles.check(priority) : this.#parts.files.make(priority);
@@ -340,17 +334,17 @@ export class PartitionLog {
     return this.#quietFiles.needsCheck;
   }
 
-  /** While an idle log's closed files are being verified, the number of segments begun so far; 0 while queued. */
+  /** How many segments the running check of this log's files has reached. Undefined if no check is pending. */
   get checkProgress(): number | undefined {
     return this.#quietFiles.checkProgress;
   }
 
-  /** Closes the file descriptors of a log that was just loaded. The next append reopens them without verification. */
+  /** Closes the files of a log that was just loaded, to save file descriptors. An append reopens them. */
   releaseFiles(): void {
     this.#quietFiles.releaseFiles();
   }
 
-  /** Closes the log's files as soon as they hold all its records. The log stays usable. */
+  /** Frees an idle log's memory, and closes its files once they are synced. They are reopened on demand. */
   quiesce(): void {
     this.#madeReads = undefined;
     this.#writer.quiesce();
@@ -465,8 +459,8 @@ export class PartitionLog {
   }
 
   /**
-   * Raises the recovery point to the synced end, but not above the high watermark. Replicas are not
-   * truncated below the high watermark, and so rarely below the recovery point.
+   * Raises the recovery point to the synced end offset, but at most to the high watermark. Records
+   * above the high watermark may still be truncated, and lowering the recovery point costs a sync.
    */
   advanceRecoveryPoint(highWatermark: Offset): Promise<void> {
     return this.#checkpoints.advance(highWatermark);
@@ -496,17 +490,17 @@ export class PartitionLog {
   }
 
   /**
-   * Like `read`, into memory from `allocate`, which may be called more than once. The result is
-   * undefined if `allocate` has refused.
+   * Like `read`, but gets its buffers from `options.allocate`, possibly several times. Returns
+   * undefined if that function refuses to provide a buffer.
    */
   readInto(options: LogReadOptions): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     return this.#reads.read(options);
   }
 
   /**
-   * Reads the batch that contains `offset`, or the next one if compaction has removed it. Opens the
-   * segment's file anew, and so notices if it was removed or replaced. A journal-backed log must
-   * `flush` first. Rejects like `read`.
+   * Reads from disk the batch that contains `offset`, or the next batch if compaction has removed
+   * it. Reopens the segment file, to notice if it was deleted or replaced. If the log has no files
+   * of its own yet, call `flush` first. Rejects with a LogError.
    */
   readStored(offset: Offset): Promise<Uint8Array> {
     return this.#reads.readStored(offset);
@@ -602,7 +596,7 @@ export class PartitionLog {
     return this.#retention.apply(nowMs, highWatermark, hold, local);
   }
 
-  /** How long `applyRetention` has nothing to do if the log does not change. Throws a LogError. */
+  /** The time until retention next has work to do, if nothing is appended. Throws a LogError. */
   retentionDueInMs(nowMs: number, local?: RetentionConfig): number {
     return this.#retention.dueInMs(nowMs, local);
   }
@@ -610,9 +604,8 @@ export class PartitionLog {
   // -------------------------------------------------------------------------- closing and deleting
 
   /**
-   * Syncs the log and closes its files. Returns true if that succeeded. The broker's shutdown
-   * counts as clean only if it succeeded for all logs, and no log was closed with `writes` set to
-   * `none`.
+   * Syncs the log and closes its files. Returns whether that succeeded. `writes` selects which
+   * index and snapshot files to save; with `none`, the shutdown must not be recorded as clean.
    */
   async close(writes: ClosingFiles = 'all'): Promise<boolean> {
     const { segments, health, durability, commit, recoveryPoint, files } = this.#parts;
@@ -645,9 +638,9 @@ export class PartitionLog {
   }
 
   /**
-   * Deletes the log and all its files. Its directory name is free when this returns or, if its
-   * files were just being created, when it resolves. `renamed` is called when the directory is
-   * durably renamed for deletion, before the files are deleted.
+   * Deletes the log: renames its directory, syncs the rename, calls `renamed`, and deletes the
+   * files. The rename happens before this method returns, unless the log's files are still being
+   * created.
    */
   delete(renamed: () => Promise<void> = () => Promise.resolve()): Promise<void> {
     this.#parts.producers.release();
@@ -662,16 +655,16 @@ export class PartitionLog {
 }
 
 /**
- * Makes a log independent of the shared write-ahead journal while the log is being opened. Syncs
- * any records that are durable only in the journal. Cancels the log's journal entries if necessary,
- * so that a replay cannot overwrite what the log appends later.
+ * Runs while a log is being opened. If some of its records are durable only in the shared journal,
+ * syncs their segment. Then, or if the journal has records beyond the segment's end, marks the
+ * log's journal entries as obsolete, so that they are never replayed over later appends.
  */
 function* settleJournal(account: JournalAccount, segments: readonly Segment[]): Steps<void> {
   const last = account.lastAppend;
   if (last === undefined) return;
   const segment = segments.find((each) => each.baseOffset === last.segment && each.sizeBytes > 0);
-  // Check for records that are durable only in the journal. They exist only if the log went offline
-  // and is being reopened without a broker restart.
+  // Whether some records are durable only in the journal. A broker start replays the journal first,
+  // so this happens only if a log that went offline is reopened without a restart.
   const isNeeded = account.neededFrom < Infinity;
   if (isNeeded && segment !== undefined) yield syncStep(segment.file());
   if (isNeeded || (segment?.sizeBytes ?? 0) < last.end)

@@ -75,7 +75,7 @@ export class QuietFiles {
     segments.quiesce();
   }
 
-  /** Asynchronously verifies the files that the log closed while idle. Only a few logs do this at a time. */
+  /** Verifies that the files which were closed while the log was idle are still intact. */
   check(priority: Priority): Promise<void> {
     if (!this.needsCheck) return Promise.resolve();
     if (this.#checking === undefined) this.#segmentsBegun = 0;
@@ -166,7 +166,7 @@ export class QuietFiles {
   }
 }
 
-/** Runs a generator's disk operations synchronously. Unlike `runNow`, it throws their errors into the generator. */
+/** Synchronously runs the disk operations that a generator yields, and lets the generator catch their errors. */
 function runBlocking(steps: Steps<void>): void {
   for (let next = steps.next(); next.done !== true;) {
     try {

@@ -70,10 +70,9 @@ function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): b
 }
 
 /**
- * Whether the segment's newest record is more than `ageMs` old. The time index may be wrong, so its
- * answer is confirmed with the last batch, which usually has the latest timestamp. If damage hides
- * that batch, the timestamps of the next segment decide, or the time of the last write if no
- * record follows.
+ * Whether the segment's newest record is more than `ageMs` old. The time index could be corrupt, so
+ * the last batch's timestamp is checked too. If that batch is unreadable, the `next` segment must
+ * be old enough as well. If `next` has no records, the time of the last write is used instead.
  */
 function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segment): boolean {
   const limit = nowMs - ageMs;

@@ -139,9 +139,9 @@ export class SegmentWriter {
       first > NO_TIMESTAMP
         ? timestamp - first
         : nowMs - this.#log.health.reading(() => segment.beginsMs(nowMs));
-    // A segment must not grow until its truncation is durable, or a power cut could mix old and new
-    // data. A new log without files of its own is exempt: its records are in the shared journal,
-    // whose entries are checked in order.
+    // Do not append to a segment whose truncation is not synced yet, because a power cut could mix
+    // old and new bytes in its file. That cannot happen to a log that is stored only in the
+    // journal.
     const mayGrow = files.isJournalBacked || !durability.isTruncationPending(segment);
     if (!fits || ageMs > segmentMs || !mayGrow) this.roll();
   }
@@ -155,8 +155,8 @@ export class SegmentWriter {
     if (this.#log.hasTail) return this.#full(messageOf(error));
     try {
       segment.discardTornWrite();
-      // An empty segment is not rolled, so the next append uses this file again. The removal of the
-      // partial write must be durable before that.
+      // After a truncation, the next append normally goes to a new segment. But an empty segment is
+      // reused, so sync its truncation now, or a power cut could mix old and new bytes.
       if (segment.sizeBytes === 0) segment.file().datasyncNow();
     } catch (cause) {
       return health.fail('could not remove a partial write', cause);
@@ -173,8 +173,8 @@ export class SegmentWriter {
 function tailOwnerOf(log: LogParts): TailOwner {
   const { journal } = log.deps;
   return {
-    // A log without a journal needs no shared memory limit: its one append buffer has its own
-    // limit.
+    // `Tails` limits the total memory of all logs' append buffers. Without a shared journal, only
+    // the size limit of this log's own buffer applies.
     tails: journal?.tails ?? new Tails(Infinity),
     expired: () => log.tryWriteTail(),
     leftOver: (position, records) => {

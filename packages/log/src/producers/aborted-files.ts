@@ -80,9 +80,9 @@ export class AbortedFiles {
   }
 
   /**
-   * Reads the `.txnindex` files that a producer snapshot lists. Undefined if a file does not match:
-   * the index must be rebuilt. Files for offsets below `neededFrom` may be missing, because
-   * retention and compaction delete them.
+   * Reads the indexes of aborted transactions (`.txnindex`) that a producer snapshot lists. Returns
+   * undefined if a file is missing or damaged, so that the caller rebuilds them. Files that end
+   * below the offset `neededFrom` may be missing, because retention and compaction delete them.
    */
   *read(listed: readonly ListedIndex[], neededFrom: number): Steps<AbortedPart[] | undefined> {
     const { disk, crc32c, logger } = this.#deps;

@@ -45,13 +45,13 @@ import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { hasSequence } from './producer-entry.ts';
 import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 
-/** Producers differ in what they do with their sequence numbers when a log no longer knows them. */
+/** The kind of client that sent a batch. Clients react differently when a log has lost their producer state. */
 export type ProducerKind =
   /** Relevo's SDK starts a new producer epoch when a log that has forgotten it refuses a batch. */
   | 'sdk'
-  /** A Kafka client continues with its next sequence, and repeats refused batches in their order. */
+  /** A Kafka client. It keeps counting its sequence numbers even if the log has forgotten the producer. */
   | 'kafka'
-  /** With transaction.version 1, a Kafka client also keeps its epoch and sequence after a marker. */
+  /** A Kafka client with `transaction.version` 1, whose epoch and sequence continue across transactions. */
   | 'kafkaTransactionsV1'
   /**
    * A broker that produces on behalf of HTTP or MQTT clients. It never reuses a sequence number, so
@@ -68,10 +68,7 @@ export interface ProducerFacts {
    * has expired.
    */
   readonly entry: ProducerEntry | undefined;
-  /**
-   * Whether the leader has already decided, with `ProducerState.admit`, to accept this batch
-   * although its sequence number does not follow a known one.
-   */
+  /** Whether the leader has exempted this batch from the check of its sequence number. */
   readonly isAdmitted: boolean;
 }
 
@@ -80,17 +77,17 @@ export interface ProducerFacts {
  * restored.
  */
 export interface RestoreHistory {
-  /** The last leader epoch before the restore. */
+  /** The partition's last leader epoch before the topic was restored. */
   readonly lastEpoch: number;
   readonly log: {
     readonly logStartOffset: number;
     readonly localLogStartOffset: number;
-    /** Returns the leader epoch of a local record, and -1 for an offset below the local log. */
+    /** Returns the leader epoch of the record at `offset`, or -1 if it is below the local log start offset. */
     epochAt(offset: number): number;
   };
   /**
-   * The first offset that was written after the restore. The caller looks it up only if
-   * `decideBatch` has answered `needsRestoreOffset`.
+   * The first offset that was written after the topic was restored. Finding it needs the object
+   * store, so the caller sets it only after `decideBatch` has returned `needsRestoreOffset`.
    */
   readonly offset?: number;
 }
@@ -109,15 +106,16 @@ export type RefusalReason =
 export type BatchDecision =
   | { readonly kind: 'new' }
   /**
-   * The batch is new, but its sequence cannot show whether an earlier batch of the producer is
-   * still on its way. The leader must rule that out before it appends this one.
+   * The batch is not a duplicate, but the log cannot tell which sequence number should come next.
+   * To keep the order, the leader must first make sure that no earlier batch of the producer will
+   * arrive.
    */
   | { readonly kind: 'resumed' }
   | { readonly kind: 'repeat'; readonly original: ProducerBatch }
   | { readonly kind: 'refused'; readonly reason: RefusalReason }
   /**
-   * The batch may be a duplicate of a batch that is only in the object store. The caller must look
-   * up `RestoreHistory.offset`, the first offset written after the topic's restore, and ask again.
+   * No decision yet: it depends on whether an earlier batch was written before the topic was
+   * restored. The caller must look up `RestoreHistory.offset` in the object store, and call again.
    */
   | { readonly kind: 'needsRestoreOffset' };
 
@@ -141,9 +139,9 @@ export function decideBatch(
   if (batch.isControl || !hasSequence(batch)) return NEW;
   if (entry !== undefined && batch.producerEpoch < entry.epoch) return refused('oldEpoch');
   if (isForgotten(batch, producer)) {
-    // The producer is unknown, but its sequence is above 0. With `transaction.version` 2, every
-    // transaction starts at sequence 0, and a producer with an open transaction never expires. So
-    // the transaction's earlier batches must be missing, and this batch is refused.
+    // The producer is unknown, but its sequence is above 0, so its state may have expired. That
+    // cannot be so within a transaction of `transaction.version` 2: it starts at sequence 0, and
+    // its producer does not expire while it is open. Earlier batches are then missing, so refuse.
     return kind === 'kafka' && batch.isTransactional ? refused('transactionNotAtZero') : RESUMED;
   }
   const usual = isAdmitted ? NEW : decideBySequence(batch, entry);
@@ -190,8 +188,8 @@ function decideBySequence(
 }
 
 /**
- * Decides about a batch whose producer may have written to the log before it was restored. `usual`
- * is the decision that would apply without the restore.
+ * Decides whether to accept a batch in a restored topic, where the stored sequence numbers may date
+ * from before the restore. `usual` is the decision for a topic that was never restored.
  */
 function decideAfterRestore(
   { baseSequence, isTransactional }: ProducerBatchHeader,
@@ -201,10 +199,10 @@ function decideAfterRestore(
   usual: BatchDecision,
 ): BatchDecision {
   const wasUsed = isRepeated(usual);
-  // Whether the object store must be asked if a remembered batch was written before the restore.
-  // That is done only if the incoming batch may be a duplicate, so that other writes continue while
-  // the object store is down. For other writes, any remembered batch below the local log start
-  // offset is assumed to predate the restore.
+  // Whether only the object store can tell if this earlier batch predates the topic's restore,
+  // because the batch is no longer on the local disk. The store is asked only if the incoming batch
+  // may be a duplicate (`wasUsed`), so that other writes continue while the store is down. For
+  // those writes, the earlier batch is assumed to predate the restore.
   const needsStore = ({ lastOffset }: ProducerBatch): boolean =>
     wasUsed && lastOffset >= log.logStartOffset && lastOffset < log.localLogStartOffset;
   const before = remembered.findLast((known) =>
@@ -219,9 +217,9 @@ function decideAfterRestore(
     const wasUsedSince = since.some(({ firstSequence }) => firstSequence === baseSequence);
     return wasUsed && !wasUsedSince ? refused('repeatAcrossRestore') : usual;
   }
-  // After a topic is restored, a batch may have the expected sequence number by chance, while the
-  // producer still has an earlier, refused batch to retry. `RESUMED` tells the leader to rule out
-  // such a batch before appending.
+  // The sequence number follows the last one from before the topic's restore. That may be chance,
+  // because the producer may have restarted its numbering. So return `RESUMED`: the leader must
+  // first make sure that no earlier batch of this producer will still arrive.
   if (baseSequence === sequenceAfter(before.lastSequence, 1)) return RESUMED;
   if (isKafkaClient(kind) && !isTransactional) return RESUMED;
   return refused(wasUsed ? 'repeatAcrossRestore' : 'gapAcrossRestore');

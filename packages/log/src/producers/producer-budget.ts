@@ -9,7 +9,8 @@
  *                         from the fullest logs. Until they would have reached the minimum age,
  *                         those logs refuse each batch that may be a repeat of theirs.
  *
- * Producers with an open transaction always stay, and so do those with a lasting id.
+ * A producer is never evicted if it has an open transaction, or if its id is flagged as exempt
+ * (see `isLastingId`).
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { limitedLogger } from '@relevo/base/limited-logger';
@@ -23,7 +24,7 @@ const CEILING = 1.5;
 /** A log with fewer than `FEW_PRODUCERS` accepts new producers until memory use is this multiple of the budget. */
 const FEW_CEILING = 1.2;
 export const FEW_PRODUCERS = 8;
-/** If loading logs overflows the memory budget, producers are evicted until this fraction of it is in use. */
+/** If producer state exceeds its memory budget while logs load, it is reduced to this fraction of the budget. */
 const FILL_AFTER_OPENING = 0.75;
 /** Evicting producers scans all logs. To do that rarely, each scan frees this extra fraction of the budget. */
 const SLICE_SHARE = 1 / 32;
@@ -37,7 +38,7 @@ export interface BudgetMember {
   /** The producers that may be forgotten, oldest first. */
   forgettable(): Iterator<ProducerEntry, undefined>;
   idleSinceMs(entry: ProducerEntry): number;
-  /** Evicts a producer. `isShed` is true if it may have been idle for less than `producer.id.min.age.ms`. */
+  /** Evicts a producer's state. `isShed` means that it is evicted early, and may still retry a batch. */
   forget(entry: ProducerEntry, isShed: boolean): void;
 }
 
@@ -108,7 +109,10 @@ export class ProducerBudget {
     return stateBudgets.refusal('producers', ENTRY_BYTES);
   }
 
-  /** Call it after loading a log. If the memory budget overflowed recently, evicts producers to admit new ones. */
+  /**
+   * Call it after loading a log. If producer state has recently exceeded its memory budget, evicts
+   * enough producers to leave room for new ones.
+   */
   opened(): void {
     const { clock, stateBudgets } = this.#deps;
     if (clock.monotonicMs() < this.#shedMs + this.minAgeMs)
@@ -132,10 +136,10 @@ export class ProducerBudget {
   }
 
   /**
-   * Evicts producers until their state takes at most `targetBytes`. For `idle`, the longest idle go
-   * first. For `overflow`, the logs with the most producers go first. Idle times are often unknown
-   * then and count from when a log was loaded, so by idle time the first logs would lose all
-   * producers.
+   * Evicts producers until their state takes at most `targetBytes`. If `reason` is `idle`, starts
+   * with the producers that have been idle longest. If it is `overflow`, starts with the logs that
+   * have the most producers. Idle time would be unfair in that case: it often counts from when a
+   * log was loaded, so the logs that were loaded first would lose all their producers.
    */
   #shrink(reason: Reason, targetBytes: number): void {
     if (this.usedBytes <= targetBytes) return;

@@ -1,4 +1,4 @@
-/** What a log remembers of one idempotent producer, and the fields of a batch that it is built from. */
+/** The state that a log keeps for one idempotent producer. */
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { NO_SEQUENCE } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -38,13 +38,13 @@ export type ProducerBatchHeader = Pick<
   | 'isTransactional'
 >;
 
-/** Markers have no sequence numbers, and neither have the transactional batches of coordinators. */
+/** False for transaction markers and for batches that a coordinator writes, which have no sequence numbers. */
 export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
   baseSequence !== NO_SEQUENCE;
 
-/** The heap that an entry with one batch takes, with its place in the map. */
+/** The estimated heap size of one producer's state, if it remembers a single batch. */
 export const ENTRY_BYTES = 320;
-/** The heap that each further batch or a marker takes. */
+/** The estimated heap size of each additional batch or transaction marker in a producer's state. */
 const BATCH_BYTES = 96;
 
 export const bytesOf = ({ batches, marker }: ProducerEntry): number =>

@@ -1,6 +1,7 @@
 /**
- * When the batches of a log were written, as a few marks on the monotonic clock. It gives producers
- * their ages when a log is read again or copied. Record timestamps cannot, because clients choose them.
+ * Keeps a few (offset, time) samples that show roughly when a log's batches were written. When
+ * producer state is rebuilt from the log, they tell how long each producer has been idle. Record
+ * timestamps cannot be used for that, because clients choose them.
  */
 
 /** All batches below `offset` were written at least `ageMs` ago. */
@@ -22,7 +23,7 @@ export class ProducerHistory {
     return this;
   }
 
-  /** The latest time at which this offset can have been written. */
+  /** An upper bound for the time at which this offset was written; Infinity if unknown. */
   writtenMs(offset: number): number {
     return this.#marks.find((mark) => mark.offset > offset)?.atMs ?? Infinity;
   }
@@ -37,7 +38,7 @@ export class ProducerHistory {
     ];
   }
 
-  /** Thins the (offset, time) samples to a few dozen. A batch may then look up to a third younger, but never older. */
+  /** Reduces the (offset, time) samples to a few dozen. Batch ages may then be underestimated by up to a third. */
   thin(nowMs: number): void {
     let keptMs = -Infinity;
     this.#marks = this.#marks.filter(({ atMs }, at, all) => {

@@ -65,10 +65,7 @@ export interface StoredSnapshot extends Omit<Snapshot, 'entries'> {
   readonly entries: Iterable<SnapshotEntry>;
 }
 
-/**
- * Encodes a snapshot with only the producers, which are equal on all replicas. Ended transactions
- * and index files are left out.
- */
+/** Encodes a snapshot of just the producer entries, which are the same on all replicas. */
 export const encodeSnapshot = (entries: readonly SnapshotEntry[], crc32c: Crc32c): Uint8Array =>
   runNow(encodeSnapshotSteps({ entries, ended: [], indexes: [] }, crc32c));
 
@@ -243,7 +240,7 @@ function readMarker(reader: ByteReader, coordinatorEpoch: number): LastMarker | 
   return { result, coordinatorEpoch, producerEpoch, offset, timestamp: reader.int64() };
 }
 
-/** What Kafka's part of the file says about a producer. */
+/** A producer's entry in the Kafka-compatible section of a snapshot file. */
 interface KafkaEntry {
   readonly entry: SnapshotEntry;
   readonly coordinatorEpoch: number;

@@ -60,8 +60,8 @@ export class ProducerSnapshots {
   }
 
   /**
-   * Writes the state at offset `at` and returns the paths of the new files. If the disk is full,
-   * recovery uses an older snapshot.
+   * Writes a producer snapshot for offset `at`, and returns the paths of the new files. A full disk
+   * is ignored, because recovery can use an older snapshot.
    */
   write(at: Offset, state: ProducerState): string[] {
     return runNow(this.writeSteps(at, state));
@@ -105,10 +105,10 @@ export class ProducerSnapshots {
   }
 
   /**
-   * Restores `state` from the latest valid snapshot up to `atMost` and the batches of `segments`
-   * after it. Returns where the replay began. Deletes snapshots above `atMost`, because they
-   * may cover records that are gone. Throws a LogError if a batch after the snapshot is damaged:
-   * state from a damaged header would outlast the repair of its batch.
+   * Rebuilds `state` from the latest valid snapshot at or below offset `atMost`, plus the later
+   * batches in `segments`. Returns the offsets from which batches were read. Deletes snapshots
+   * above `atMost`, because they may include truncated records. Throws a LogError at a damaged
+   * batch, whose header could otherwise corrupt the producer state for good.
    */
   *load(
     state: ProducerState,
@@ -164,8 +164,9 @@ export class ProducerSnapshots {
     const { transactions } = state;
     yield* state.restoreSteps(entries, ended);
     const parts = yield* this.indexFiles.read(indexes, Math.max(baseOffset, gaps.compactedTo));
-    // Retention or compaction may have removed the marker of a transaction that was open at the
-    // snapshot.
+    // The snapshot may list a transaction as open whose commit or abort marker has since been
+    // removed by retention or compaction. It would stay open forever, so rebuild the transactions
+    // from the log.
     const mayLackMarkers =
       transactions.open.size > 0 && at < Math.max(baseOffset, gaps.markersRemovedBelow);
     if (parts === undefined || mayLackMarkers) {

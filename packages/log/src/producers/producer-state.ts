@@ -34,7 +34,7 @@ import { SUMMARY_ID, mayRepeat, summaryWith } from './shed-producers.ts';
 import { TransactionState } from './transaction-state.ts';
 import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
 
-/** How many batches a producer may have in flight, and repeat. */
+/** How many of each producer's latest batches a log remembers, to recognise retries. */
 export const REMEMBERED_BATCHES = 5;
 /**
  * Maximum number of producers per partition. Above it, the one that was silent longest is removed.
@@ -49,7 +49,7 @@ const OPEN_TRANSACTIONS_MAX = 20_000;
  */
 const PAUSE_ENTRIES = 5_000;
 
-/** A producer as a snapshot stores it. */
+/** One producer's state in a snapshot file. */
 export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
   /** The first offset of the producer's open transaction. */
   readonly openFrom?: Offset | undefined;
@@ -74,7 +74,7 @@ export type LogProducers = Pick<
   | 'learnAges'
 >;
 
-/** What the logs of a broker share to limit their producer state; see `ProducerAges`. */
+/** The broker's memory budget for producer state, and a way to delete its file of producers' idle times. */
 export interface ProducerLimits {
   readonly budget: ProducerBudget;
   discardFile(): void;
@@ -83,10 +83,7 @@ export interface ProducerLimits {
 /** The offsets from which the log must be replayed to bring a loaded producer snapshot up to date. */
 export interface ReplayStart {
   readonly producers: Offset;
-  /**
-   * The offset from which batches are replayed into the transaction state. Lower than `producers`
-   * if the transactions must be rebuilt.
-   */
+  /** The offset from which batches must be read to rebuild the transaction state. */
   readonly transactions: Offset;
 }
 
@@ -94,7 +91,7 @@ export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 
 
 export class ProducerState implements BudgetMember {
   readonly transactions: TransactionState = new TransactionState();
-  /** When the log's batches were written, which gives producers' idle times. Only kept if there are many producers. */
+  /** Samples of when batches were written, to compute producers' idle times. Unset if the log has few producers. */
   history: ProducerHistory | undefined;
   readonly #expirationMs: number;
   readonly #clock: Pick<Clock, 'monotonicMs'> | undefined;
@@ -106,9 +103,9 @@ export class ProducerState implements BudgetMember {
   /** No producer expires before this time. */
   #expiryDueMs = -Infinity;
   readonly #minAgeMs: number;
-  /** The highest id, epoch and sequence of producers evicted early to save memory; used to detect their retries. */
+  /** A summary of the producers evicted early for lack of memory, used to refuse batches that may be their retries. */
   #shed: ProducerEntry | undefined;
-  /** Producers with an open transaction in the loaded snapshot. Needed while `transactions` is being rebuilt. */
+  /** The producers that had an open transaction in the loaded snapshot. They must not be evicted during loading. */
   #openAtSnapshot: Set<ProducerId> | undefined;
 
   /** Without a clock, producers never expire. */
@@ -231,7 +228,10 @@ export class ProducerState implements BudgetMember {
     if (this.history?.truncateTo(end) === true) this.#limits?.discardFile();
   }
 
-  /** How long ago sampled offsets were written. A follower uses this to tell how long producers have been idle. */
+  /**
+   * Returns a few offsets, each with the time since it was written. Followers derive producers'
+   * idle times from them.
+   */
   ages(): readonly OffsetAge[] {
     return this.history?.ages(this.#monotonicMs()) ?? [];
   }
@@ -241,7 +241,7 @@ export class ProducerState implements BudgetMember {
     if (ages.length > 0) (this.history ??= new ProducerHistory()).learn(ages, this.#monotonicMs());
   }
 
-  /** Says why the memory budget keeps a leader from taking this batch now, if it does. */
+  /** Returns an error message if the batch must be refused for lack of memory for producer state. */
   refusal(batch: ProducerBatchHeader): string | undefined {
     const { producerId } = batch;
     if (producerId === NO_PRODUCER_ID || !hasSequence(batch) || this.#entries.has(producerId))
@@ -324,9 +324,9 @@ export class ProducerState implements BudgetMember {
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
     if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
-      // With `transaction.version` 2, a marker bumps the producer's epoch (KIP-890), but the
-      // producer already has this marker's epoch. So the marker is a repeat or late, and must not
-      // end the producer's next transaction.
+      // With `transaction.version` 2, a new marker always has a higher epoch than its producer
+      // (KIP-890). This marker does not, so it belongs to a transaction that has already ended.
+      // Appending it could end the producer's next transaction.
       if (isSame) return repeatOf(last);
       throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
     }
@@ -353,8 +353,9 @@ export class ProducerState implements BudgetMember {
   }
 
   /**
-   * Decides whether a batch is new, a duplicate or invalid. The strictest sequence rules, those for
-   * Relevo's SDK, apply to every producer here; the leader exempts a batch by calling `admit`.
+   * Decides whether a batch is new, a duplicate or invalid. Applies the strictest sequence rules to
+   * all kinds of clients. To allow an exception, the leader calls `admit` with the batch
+   * beforehand.
    */
   #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchDecision {
     return decideBatch(batch, {
@@ -366,8 +367,8 @@ export class ProducerState implements BudgetMember {
   }
 
   /**
-   * Lets this batch be appended next, whatever its sequence is. The caller must know that no earlier
-   * batch of the producer is still to come, because that one would be taken for a repeat.
+   * Exempts this batch from the sequence number check. The caller must be sure that no earlier
+   * batch of the producer will still arrive, because that batch would be mistaken for a duplicate.
    */
   admit(batch: ProducerBatchHeader): void {
     this.#admitted = batch;
@@ -382,10 +383,7 @@ export class ProducerState implements BudgetMember {
     );
   }
 
-  /**
-   * Whether the batch does not repeat one that was appended. It may still be invalid, which `check`
-   * reports.
-   */
+  /** False if the batch is a duplicate. True does not mean that its sequence number and epoch are valid. */
   isNew(batch: ProducerBatchHeader): boolean {
     return !isRepeated(this.#decide(batch, this.entryOf(batch.producerId)));
   }
@@ -416,8 +414,8 @@ export class ProducerState implements BudgetMember {
       };
     } else if (hasSequence(batch)) {
       const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
-      // A batch that `admit` has let in may go back to an earlier sequence. Then forget the older
-      // batches, so that the producer's next ones are not taken for repeats.
+      // The sequence number can go backwards if the leader has exempted this batch from the check.
+      // Then forget the producer's older batches, or its next batches would look like duplicates.
       const last = entry.batches.at(-1);
       if (last !== undefined && !isSequenceBefore(last.lastSequence, firstSequence))
         entry.batches.length = 0;

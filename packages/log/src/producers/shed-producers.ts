@@ -1,15 +1,15 @@
 /**
- * Summarises the producers that a log had to evict early, for lack of memory: their highest
- * producer id, epoch and sequence number. A batch that exceeds any of these cannot be a retry of
- * theirs.
+ * When memory is short, a log evicts producers that may still retry a batch. It remembers only
+ * their highest producer id, epoch and sequence number. A batch that exceeds any of these three
+ * values cannot be such a retry.
  *
- * The summary is stored as a fake producer with one batch, whose timestamp field holds the highest
- * id. So it expires like a producer, and is saved in snapshots in a format that all versions read.
+ * The values are stored as a fake producer with one batch, whose timestamp field holds the highest
+ * id. That way they expire like a producer, and need no change to the snapshot format.
  */
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 
-/** The id of the fake producer entry that summarises evicted producers. No real producer has it. */
+/** The id of a fake producer, whose entry holds the highest id, epoch and sequence of early-evicted producers. */
 export const SUMMARY_ID = -2 as ProducerId;
 
 export function summaryWith(

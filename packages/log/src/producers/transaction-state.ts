@@ -43,9 +43,9 @@ export class TransactionState {
    */
   #open: Map<ProducerId, OpenTransaction> | undefined;
   /**
-   * Ended transactions whose markers are not yet known to be below the high watermark. A
-   * transaction whose offset range lies within another's is left out, so the list is sorted both by
-   * first offset and by marker offset.
+   * Ended transactions that still hold back the last stable offset, because the high watermark has
+   * not passed their markers. They are in offset order. A transaction that lies entirely within the
+   * offset range of another is left out, because it makes no difference.
    */
   #ended: EndedTransaction[] = [];
 

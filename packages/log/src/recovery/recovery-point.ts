@@ -29,7 +29,7 @@ export class RecoveryPoint {
   /** The log was emptied after the last checkpoint. */
   #isEmptied: boolean;
   #written: Offset;
-  /** Counts calls that lowered the offset, to detect one while a checkpoint is written. */
+  /** How often the recovery point was lowered. A change shows that a checkpoint being written is outdated. */
   #lowerings = 0;
 
   constructor(
@@ -42,9 +42,8 @@ export class RecoveryPoint {
     this.#offset = found.recoveryPoint;
     this.#isLowered = found.truncation !== undefined;
     this.#isEmptied = found.truncation?.isEmptied === true;
-    // If the file `truncation-checkpoint` exists, do not count the recovery point found at start-up
-    // as durable. A start after a clean shutdown ignores the file, but a later start after a crash
-    // would apply it and lower the recovery point.
+    // `#written` is the recovery point that would survive a crash. If a `truncation-checkpoint`
+    // file exists, crash recovery would apply it and may get a lower recovery point. So assume 0.
     this.#written = this.#isLowered ? (0 as Offset) : found.recoveryPoint;
   }
 
@@ -71,25 +70,25 @@ export class RecoveryPoint {
   }
 
   /**
-   * Durably lowers the recovery point. Call it before truncating the log to `offset`. `known` is
-   * the offset up to which the marker file `N.synced` says that the log was synced; a truncation
-   * below `known` is recorded even if it is above the recovery point. Throws a DiskError, or a
-   * LogError `diskFull`, in which case nothing has changed.
+   * Call it before truncating the log to `offset`. If that is below the recovery point, or below
+   * `known` (another offset that recovery expects the log to reach), durably records the
+   * truncation, so that it is not mistaken for data loss. Throws a DiskError, or a LogError
+   * `diskFull`, in which case nothing has changed.
    */
   lower(offset: Offset, known: number): void {
     if (offset < Math.max(this.#offset, known)) this.#lower(offset, this.#isEmptied);
   }
 
   /**
-   * Durably resets the recovery point to 0, and records that the log may restart at any offset.
-   * Call it before emptying the log. Throws the same errors as `lower`.
+   * Call it before emptying the log. Durably resets the recovery point to 0, and tells recovery to
+   * accept any log start offset. Throws a DiskError, or a LogError `diskFull`.
    */
   beforeEmptying(): void {
     this.#lower(0 as Offset, true);
   }
 
   #lower(offset: Offset, isEmptied: boolean): void {
-    // Keep the lower offset of an earlier truncation, which the checkpoints may not include yet.
+    // Never raise the recovery point here: an earlier truncation may have set it below `offset`.
     const to = Math.min(offset, this.#offset) as Offset;
     const lines = [`to ${to}`, ...(isEmptied ? ['anew'] : [])];
     try {
@@ -105,15 +104,17 @@ export class RecoveryPoint {
   }
 
   /**
-   * Call it when the checkpoints durably contain the recovery point `offset`. Deletes
-   * `truncation-checkpoint`, unless the log was truncated again meanwhile. To detect that, pass the
-   * value that the counter `lowerings` had when `offset` was read.
+   * Call it once the recovery point `offset` is durable in the broker's checkpoint file. The log's
+   * own `truncation-checkpoint` is then obsolete, and is deleted. Pass the value that
+   * `this.lowerings` had before the write: if it has changed, the log was truncated again, and
+   * nothing is done.
    */
   written(offset: Offset, lowerings: number): void {
     if (lowerings !== this.#lowerings) return;
     if (this.#isLowered) {
       const directory = this.#directory;
-      // First make the truncation itself durable, including deleted file names.
+      // Sync the deletion of the truncated segments before removing the file that records the
+      // truncation.
       this.#disk.syncDirectoryNow(directory);
       this.#disk.remove(this.#path);
       this.#disk.syncDirectoryNow(directory);
@@ -144,7 +145,7 @@ export function readTruncation(disk: Disk, directory: string): Truncation {
     decodeCheckpoint(readHint(disk, `${directory}/${TRUNCATION_FILE}`) ?? NOTHING) ?? [];
   const stated = /^(to )?(\d+)$/.exec(first);
   const to = Number(stated?.[2] ?? 0) as Offset;
-  // Older versions wrote only the offset, without "to". In that format, 0 means an emptied log.
+  // The line normally reads "to 300". Older versions wrote just "300", and "0" for an emptied log.
   const isOlder = stated?.[1] === undefined;
   return { to, isEmptied: more.includes('anew') || (isOlder && to === 0) };
 }

@@ -70,7 +70,7 @@ export interface RecoveryDeps {
    * Called before recovery truncates invalid data, to record that durably; see `PartitionLogDeps`.
    */
   beforeTruncation?(): Step;
-  /** Syncs the data directory, in one call for many logs. */
+  /** Syncs the log directory's parent. Concurrent calls from different logs share one fsync. */
   readonly syncParent?: () => Promise<void>;
 }
 
@@ -104,9 +104,9 @@ export const recoverLog = (options: RecoveryOptions, deps: RecoveryDeps): Steps<
   new Recovery(options, deps).run();
 
 /**
- * The offset up to which producer snapshots certainly match the log, and cannot be left over from
- * before a truncation. It is the recovery point or, if higher, the start of the first segment,
- * because earlier segments were below the high watermark when they were deleted.
+ * The highest offset at which a producer snapshot can be trusted after a crash; a later snapshot
+ * may include truncated records. Offsets up to the first segment's base offset are safe too,
+ * because retention deletes only committed records.
  */
 export const safeSnapshotOffset = (recoveryPoint: Offset, firstBase: Offset): Offset =>
   Math.max(recoveryPoint, firstBase) as Offset;
@@ -121,7 +121,7 @@ class Recovery {
   #starts: RecoveryStarts;
   /** File names in the directory. Avoids the cost of opening files that do not exist. */
   readonly #names: Set<string> = new Set();
-  /** A snapshot has already provided the producer state below these offsets. */
+  /** The offsets from which batches must be applied to the state that was loaded from a producer snapshot. */
   #replay: ReplayStart = WHOLE_LOG;
   #known: KnownExtent;
   #truncation: Truncation | undefined;
@@ -196,7 +196,7 @@ class Recovery {
     return recovered;
   }
 
-  /** If a crash interrupted the emptying of this log (see `rewind-file.ts`), deletes its remaining data files. */
+  /** If the broker crashed while it was deleting all records of this log, finishes the deletion. */
   #resumeEmptying(): void {
     const { directory, topicId } = this.#options;
     const { disk } = this.#deps;
@@ -210,8 +210,7 @@ class Recovery {
 
   /**
    * Records in the file `failed-logs` that recovery is about to truncate the log. Skipped if an
-   * operator has accepted data loss: that is recorded in the same entry, and must stay until the
-   * log is open.
+   * operator has accepted data loss, because it would overwrite the record of that acceptance.
    */
   *#noteTruncation(): Steps<void> {
     if (this.#deps.beforeTruncation !== undefined && this.#options.acceptsLoss !== true)
@@ -269,8 +268,8 @@ class Recovery {
   }
 
   /**
-   * Opens a log whose only segment is in the journal. The journal has only whole appends, so an
-   * invalid batch is never a torn write.
+   * Opens a new log that has no files yet, and is stored only in the shared journal. Half-written
+   * journal entries were already dropped, so any invalid batch is reported as corruption.
    */
   *#openJournalBacked(file: DiskFile): Steps<RecoveredLog> {
     const segment = this.#segment(ZERO);
@@ -378,8 +377,8 @@ class Recovery {
    * Opens the log without scanning it. Undefined if the log is not as a clean shutdown leaves it.
    */
   *#openClosed(bases: readonly Offset[]): Steps<RecoveredLog | undefined> {
-    // At a clean shutdown, the recovery point was checkpointed after all logs were closed. So it
-    // already reflects every truncation, and needs no correction.
+    // Use the checkpointed recovery point as it is. A clean shutdown saves it after closing all
+    // logs, so no truncation can have happened since.
     const { directory, recoveryPoint } = this.#options;
     const segments = bases.map((base) => this.#segment(base));
     const active = adoptSealed(segments, segments.length - 1);
@@ -389,7 +388,8 @@ class Recovery {
     const end = active.nextOffset;
     if (!whole || end !== (recoveryPoint ?? end)) {
       const facts = { directory, logEndOffset: end, recoveryPoint };
-      // Missing indexes are no reason to warn: a small log may be closed without them.
+      // Do not warn if the index file is merely missing: shutdown may skip writing it for a small
+      // log.
       if (whole || hasIndex)
         this.#deps.logger.warn(
           'log does not match its clean-shutdown checkpoint; scanning it',
@@ -509,8 +509,8 @@ class Recovery {
   }
 
   /**
-   * Deletes the `N.synced` marker files, except the latest if its offset N is at most `end`. The
-   * marker of a truncated segment must not become valid again when the log grows.
+   * Deletes outdated `N.synced` files, each of which says that the segment with base offset N must
+   * exist. Keeps only the newest, and only if N is at most the log end offset `end`.
    */
   #dropMarks(end: Offset): void {
     const { directory } = this.#options;
@@ -532,7 +532,7 @@ class Recovery {
     }
   }
 
-  /** Accepts a valid batch if it continues the log. `after`: where the batch before ends. */
+  /** Checks a batch's last offset and leader epoch, and records the epoch. `after`: the log end offset so far. */
   #acceptBatch(header: BatchHeader, after: Offset, next: Segment | undefined): boolean {
     if (next !== undefined && header.nextOffset > next.baseOffset) return false;
     if (header.partitionLeaderEpoch < this.#epochs.latestEpoch) return false;
@@ -541,16 +541,16 @@ class Recovery {
   }
 
   /**
-   * Throws if the scan ended early because of damage. Returns if the segment is complete or may be
-   * truncated there.
+   * Examines the invalid bytes, if any, at which a segment's scan has stopped. Returns if they may
+   * be truncated, as after an interrupted write. Throws if they are corruption.
    */
   *#judge(segment: Segment, end: ScanEnd, next: Segment | undefined): Steps<void> {
     const fileBytes = segment.file().size();
     if (end.position === fileBytes) return;
     const expected = segment.nextOffset;
-    // The valid batches end exactly where the next segment starts, so no record is missing. The
-    // bytes after them can be left from a truncation: it starts a new segment, and a power cut may
-    // have undone the shortening of this file.
+    // The valid batches end exactly where the next segment starts, so no record is missing. Extra
+    // bytes can remain if this file was truncated, a new segment was started, and a power cut then
+    // undid the truncation.
     if (expected === next?.baseOffset) return;
     const place = `${segment.path(LOG_SUFFIX)} at byte ${end.position} (offset ${expected})`;
     const what = end.error?.message ?? 'the batch does not continue the log';
@@ -587,7 +587,8 @@ class Recovery {
     for (const segment of kept.slice(firstScanned)) {
       const isCut = segment.file().size() > segment.sizeBytes;
       if (isCut) segment.cutTail();
-      // Sync even without new records: a killed process may have truncated or created the file.
+      // Always sync: the previous process may have created or truncated the file without syncing
+      // it.
       yield syncStep(segment.file());
       changed ||= isCut || segment.nextOffset > recoveryPoint || segment.sizeBytes === 0;
       if (segment === kept.at(-1)) continue;
@@ -695,7 +696,7 @@ export function firstToScan(bases: readonly Offset[], recoveryPoint: Offset): nu
   return Math.max(0, last);
 }
 
-/** Accepts the first `count` segments without checks and returns the next one. */
+/** Opens the first `count` segments without verifying their batches, and returns the segment after them. */
 function adoptSealed(segments: readonly Segment[], count: number): Segment {
   for (let at = 0; at < count; at++) {
     const next = segments[at + 1];

@@ -81,7 +81,7 @@ export function* judgeTailSteps(bad: BadBatch): Steps<TailVerdict> {
   return isCutOff && !(yield* isWhole(bad, window)) ? 'torn' : 'damaged';
 }
 
-/** Like `FileWindow.view`, but reads in steps. */
+/** Returns a byte range of the file. If it is not in memory yet, first yields a read for the caller to run. */
 function* viewOf(window: FileWindow, position: number, length: number): Steps<Uint8Array> {
   const missing = window.missing(position, length, WINDOW_BYTES);
   if (missing !== undefined) yield missing;
@@ -101,7 +101,7 @@ function* statedEnd(bad: BadBatch, window: FileWindow): Steps<number | undefined
   return bad.position + size;
 }
 
-/** Whether the last batch is complete and only its length field is wrong: that is damage. */
+/** Whether the rest of the file matches the batch's CRC. If so, the batch is complete but its length is corrupt. */
 function* isWhole(bad: BadBatch, window: FileWindow): Steps<boolean> {
   const rest = bad.fileBytes - bad.position;
   // Too small or too large for a batch.
@@ -173,11 +173,11 @@ function* lacksSector(bad: BadBatch, window: FileWindow, end: number): Steps<boo
 }
 
 /**
- * Whether `length` (< 16) zero bytes at the start of a batch show that data is missing. They do if
- * no valid batch with a base offset of at least `expected` can begin with that many zeros.
+ * A batch begins with `length` zero bytes. Returns true if they must come from a lost write, and
+ * false if they could be the leading zeros of its base offset, which is at least `expected`.
  */
 function headIsMissing(expected: Offset, length: number): boolean {
-  // This many bytes include the batch's length field, which is never zero in a valid batch.
+  // The zeros cover the batch's length field, which is never zero in a valid batch.
   if (length >= LOG_OVERHEAD) return true;
   const offset = new Uint8Array(8);
   setInt64(offset, 0, expected);

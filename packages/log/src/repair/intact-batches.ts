@@ -98,8 +98,8 @@ export class IntactBatches {
   }
 
   /**
-   * Whether an intact batch starts at `found`. The CRC does not cover the base offset, so what
-   * follows the batch must confirm that offset.
+   * Whether an intact batch starts at `found`. The CRC does not cover the base offset, so the
+   * batch's offsets must also line up with the next batch, or with the end of the segment.
    */
   async #isConfirmed(found: Boundary): Promise<boolean> {
     const batch = await this.at(found);

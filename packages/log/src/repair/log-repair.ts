@@ -139,7 +139,7 @@ export class LogRepair {
     }
   }
 
-  /** Returns the batches from `wanted` on, for a peer that repairs its log. Rejects like a read. */
+  /** Returns the batches from offset `wanted` on, to a replica that is repairing its log. Rejects with a LogError. */
   async read(wanted: Offset): Promise<ReplicaBatches> {
     const { start, end: upTo } = this.#host.range();
     const from = Math.min(Math.max(wanted, start), upTo) as Offset;
@@ -155,8 +155,8 @@ export class LogRepair {
       found = await this.#readPastDamage(from);
     }
     const { below: gapsBelow, markersRemovedBelow, tombstonesRemovedBelow } = gaps;
-    // Report the lower value: during the read, a compaction may have raised `compactedTo`, or a
-    // repair may have lowered it.
+    // The offset up to which the log is compacted may have changed during the read. Only the lower
+    // of the two values is certain to hold for the returned batches.
     const compactedTo = Math.min(compactedBefore, gaps.compactedTo);
     const logStartOffset = this.#host.range().start;
     const compaction = { logStartOffset, compactedTo, markersRemovedBelow, tombstonesRemovedBelow };
@@ -164,8 +164,9 @@ export class LogRepair {
   }
 
   /**
-   * Searches a damaged segment for the batch at `from`, and returns it or the end of the damage. A
-   * normal read also fails if a header before the batch is damaged.
+   * Searches a damaged segment for the batch at offset `from`, skipping invalid bytes that would
+   * fail a normal read. If that batch itself is damaged, returns the offset at which intact batches
+   * resume.
    */
   async #readPastDamage(from: Offset): Promise<Found> {
     const segment = this.#host.segments.of(from);
@@ -176,8 +177,8 @@ export class LogRepair {
       if (end.offset <= from) continue;
       const baseOffset = baseOffsetAt(batch, 0);
       const isFirst = end.position - batch.length === start.position;
-      // Missing offsets before this batch count as damage if invalid bytes precede it. After an
-      // intact batch, they are a gap that compaction has left.
+      // If this batch starts after the requested offset, the records in between are missing. That
+      // is damage if invalid bytes precede the batch. Otherwise compaction has removed them.
       const isDamaged = baseOffset > from && (isFirst ? start.position > position : followsDamage);
       return isDamaged
         ? { batches: NO_BYTES, damagedTo: baseOffset }
@@ -191,8 +192,8 @@ export class LogRepair {
   }
 
   /**
-   * Whether the batch at which the last repair stopped is still unavailable. Asking only for that
-   * batch avoids copying the segment again and again in vain.
+   * Whether no replica can supply the batch at which the previous repair attempt stopped. This
+   * cheap check avoids copying the whole segment only to fail at the same batch again.
    */
   async #isStillMissing(segment: Segment, peers: readonly RepairPeer[]): Promise<boolean> {
     const missing = this.#damaged?.get(segment);
@@ -239,7 +240,8 @@ export class LogRepair {
       const { stop, missing: ranges, range } = copy;
       this.#damaged?.set(segment, stop && { generation, stop, ranges });
       if (end !== 'done') return FAILURES[end];
-      // Without record timestamps, retention counts from the last write, which a repair must keep.
+      // If the records have no timestamps, retention uses the file's modification time. So give the
+      // repaired file the same modification time as the original.
       const writtenMs = file.indexes.latest === undefined ? segment.writtenMsIfKnown() : undefined;
       if (writtenMs !== undefined) file.backdate(writtenMs);
       await file.sync();
@@ -257,8 +259,8 @@ export class LogRepair {
   }
 
   /**
-   * Updates `compaction-checkpoint` so that it holds for both the damaged segment and its
-   * replacement with batches from peers.
+   * Updates `compaction-checkpoint` before the repaired segment is installed, because batches from
+   * other replicas may be compacted further, or less far, than this log.
    */
   async #makeReadyFor({ limits, compactedToMax }: PeerRange): Promise<void> {
     const { gapsFile } = this.#host;

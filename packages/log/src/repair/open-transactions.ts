@@ -27,10 +27,7 @@ export class OpenTransactions {
     this.#check = check;
   }
 
-  /**
-   * Whether the repair has fetched the latest batch of any open transaction from another replica.
-   * The local log may have lacked that batch because compaction had removed it.
-   */
+  /** Whether the repaired segment so far has an open transaction whose latest batch came from another replica. */
   get hasOneOfPeers(): boolean {
     return this.#ofPeers.size > 0;
   }
@@ -68,10 +65,7 @@ export class OpenTransactions {
   }
 }
 
-/**
- * Records the batch in `latest`, and returns its producer id. Undefined if the batch is not part of
- * a transaction.
- */
+/** If the batch is transactional, records it as its producer's latest batch and returns the producer id. */
 function noteIn(latest: Latest, batch: Uint8Array): number | undefined {
   const { isTransactional, isControl, producerId, baseOffset } = readBatchHeader(batch);
   if (!isTransactional) return undefined;

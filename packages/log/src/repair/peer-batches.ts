@@ -1,6 +1,6 @@
 /**
- * Gets the batches that are damaged here from other replicas. A batch is accepted only if it is the
- * one that this log had:
+ * Fetches copies of this log's damaged batches from other replicas. A copy must be identical to the
+ * original. How that is checked depends on whether either log was compacted at that offset:
  *
  *     neither log was compacted there   it has the expected offset and leader epoch, which together
  *                                       always identify the same record (invariant P2)
@@ -44,14 +44,9 @@ export interface ReplicaBatches {
   readonly batches: Uint8Array;
   /** The replica's log may be compacted below this offset. */
   readonly gapsBelow: number;
-  /**
-   * The replica's records are damaged from the requested offset up to this one; 0 if they are not.
-   */
+  /** If the requested records are damaged on that replica too, the offset at which the damage ends; else 0. */
   readonly damagedTo: number;
-  /**
-   * What the replica has removed from its log. Undefined if its version of Relevo does not report
-   * that.
-   */
+  /** How far retention and compaction have progressed on the replica. Older Relevo versions leave it out. */
   readonly compaction: CompactionState | undefined;
 }
 
@@ -68,7 +63,7 @@ export class PeerBatches {
   readonly #own: IntactBatches;
   readonly #gaps: Gaps;
   readonly #check: BatchCheck;
-  /** The batches of a peer's last useful answer that have not been used yet. */
+  /** Batches that were already fetched from another replica, and that the repair has not used yet. */
   #rest: ReplicaBatches | undefined;
 
   constructor(peers: readonly RepairPeer[], own: IntactBatches, gaps: Gaps, check: BatchCheck) {
@@ -79,8 +74,9 @@ export class PeerBatches {
   }
 
   /**
-   * Gets the batch that this log had at `place` from a peer. Returns `differs` if peers have only
-   * other batches there, and `none` if no peer returns any.
+   * Fetches an identical copy of the damaged batch at `place` from another replica. Returns
+   * `differs` if replicas return batches but none matches, and `none` if no replica returns a
+   * batch.
    */
   async at(place: Boundary): Promise<Uint8Array | 'differs' | 'none'> {
     const known = this.#rest && (await this.#take(this.#rest, place));
@@ -136,8 +132,8 @@ export class PeerBatches {
 }
 
 /**
- * Yields the batches in a peer's `bytes`, as long as they are valid and have the leader epochs of
- * this log.
+ * Yields the batches that another replica has sent. Stops at the first batch that is invalid, or
+ * whose leader epoch differs from the local log's epoch at that offset.
  */
 export function* agreeingBatches(
   bytes: Uint8Array,

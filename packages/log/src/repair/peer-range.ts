@@ -35,19 +35,14 @@ interface Answer {
   readonly start: Offset;
   offset: Offset;
   rest: Uint8Array;
-  /**
-   * A repair checks that the peer still has the latest batch of each open transaction. These are
-   * the base offsets, below `start`, of the batches already confirmed, so that they are not
-   * requested again.
-   */
+  /** The base offsets of transactional batches that this peer is known to have, cached to save requests. */
   readonly kept: Set<Offset>;
 }
 
 export class PeerRange {
   /**
-   * The offsets below which the batches copied from other replicas may have gaps, or lack markers
-   * or tombstones, because of compaction. They must be recorded in the log's
-   * `compaction-checkpoint` before those batches enter the log.
+   * The offsets below which compaction on the other replicas may have removed batches, transaction
+   * markers or tombstones. This log must save these limits before it uses those replicas' batches.
    */
   limits: GapLimits = higherLimits(new Gaps(), {});
   /**
@@ -69,9 +64,8 @@ export class PeerRange {
   }
 
   /**
-   * Fetches from another replica the batch that continues this log at offset `from`. Returns
-   * `differs` if no batch was accepted although an in-sync replica offered one, and otherwise
-   * `none` if there is no usable batch.
+   * Fetches from another replica the batch that continues this log at offset `from`. On failure,
+   * returns `differs` if an in-sync replica has sent an incompatible batch, and `none` otherwise.
    */
   async at(from: Offset, peers: readonly RepairPeer[]): Promise<Uint8Array | 'differs' | 'none'> {
     const known = this.#answer?.offset === from ? await this.#take(this.#answer) : undefined;
@@ -133,8 +127,9 @@ export class PeerRange {
   }
 
   /**
-   * Whether the peer still has a batch of each open transaction. If so, its compaction cannot have
-   * removed the markers that end them.
+   * Whether the peer is sure to have the commit or abort markers of the transactions that are open
+   * at this point of the repair. Compaction keeps a marker as long as any batch of its transaction
+   * remains, so this checks that the peer has one batch of each.
    */
   async #hasMarkers({ peer, start, kept }: Answer): Promise<boolean> {
     const offsets = await this.#open.latestBatches();
@@ -150,8 +145,8 @@ export class PeerRange {
   }
 
   /**
-   * Builds an empty batch for the segment's last offset, where the peer has a gap. A segment must
-   * end where the next one starts (`gaps.ts`).
+   * Builds a batch without records for the segment's last offset. It is needed if the other replica
+   * has compacted that offset away, because a segment must end exactly where the next one starts.
    */
   #emptyLastBatch(timestampMs: number): Uint8Array {
     const { crc32c, epochAt } = this.#check;

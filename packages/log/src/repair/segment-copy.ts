@@ -41,12 +41,12 @@ export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLa
  * Where the repair of a damaged segment has stopped, if it could not complete its repaired copy.
  */
 export interface CopyStop {
-  /** The first damaged batch that was not replaced. */
+  /** The file position and offset of the first damaged batch that the repair could not replace. */
   readonly place: Boundary;
   /**
-   * Set if the repair stopped while it was replacing the damaged bytes at `place` with batches from
-   * other replicas, whose logs are compacted differently. `offset` is the first offset that no
-   * replica could supply.
+   * Set if the repair stopped while fetching from replicas that are compacted differently than this
+   * log. `range` is the state of that fetch, and `offset` is the first offset that no replica could
+   * supply.
    */
   readonly inRange?: { readonly range: PeerRange; readonly offset: Offset };
 }
@@ -61,8 +61,8 @@ export class SegmentCopy {
   stop: CopyStop | undefined;
   readonly missing: OffsetRange[] = [];
   /**
-   * Reads replacement batches from replicas whose logs are compacted differently. If it is set, the
-   * repaired file may have other batches than the original segment.
+   * Fetches replacement batches from replicas that are compacted differently than this log. It is
+   * created only if no replica has an identical copy of a damaged batch.
    */
   range: PeerRange | undefined;
   readonly #options: SegmentCopyOptions;
@@ -108,9 +108,9 @@ export class SegmentCopy {
   }
 
   /**
-   * Fills a damaged range with batches from peers, until one of them equals an intact local batch
-   * after the damage. The match confirms the local batch's base offset, which the CRC does not
-   * cover. Returns the place from which the local file can be copied again.
+   * Replaces a damaged part of the segment with batches from other replicas. Stops when a fetched
+   * batch equals an intact local batch, which shows that the local file can be trusted again.
+   * Returns the position and offset from which to continue copying the local file.
    */
   async #copyRange(damage: Boundary): Promise<Boundary | CopyEnd> {
     const { segment, peers, check, isCurrent, isChangeable } = this.#options;
@@ -127,8 +127,8 @@ export class SegmentCopy {
       if (!isCurrent()) return 'interrupted';
       if (batch === 'differs') return 'differs';
       if (batch === 'none') {
-        // No peer has this batch; their logs may be damaged too. Continue with a local batch if one
-        // starts exactly at `offset`, which confirms its base offset.
+        // No other replica can supply the batch at `offset`. Go back to copying the local file if
+        // it has an intact batch that starts exactly there.
         const next =
           offset === damage.offset || this.#needsMarker(offset) ? undefined : await ownAt(offset);
         if (next !== undefined) return { position: next.end.position - next.batch.length, offset };
@@ -150,17 +150,18 @@ export class SegmentCopy {
   }
 
   /**
-   * Whether the repair must go on with batches from peers to get a transaction's marker. That is so
-   * if a peer has supplied a batch of an open transaction, and local compaction may have removed
-   * markers at `offset` or later.
+   * Whether the repair must keep fetching from other replicas, to get a commit or abort marker.
+   * That is the case if it has fetched a batch of a transaction that is still open at `offset`, and
+   * compaction may have removed that transaction's marker from the local log.
    */
   #needsMarker(offset: Offset): boolean {
     return this.#open.hasOneOfPeers && this.#options.segment.gaps.markersRemovedBelow > offset;
   }
 
   /**
-   * Whether the new file has room for the batch. Disk space up to the size of the old file was
-   * checked when the repair began.
+   * Whether the batch can be added to the repaired file. Free disk space is checked only once that
+   * file outgrows the original segment, because that much space was checked before the repair
+   * began.
    */
   #hasRoomFor({ length }: Uint8Array): boolean {
     const { segment, file, space } = this.#options;
@@ -181,8 +182,8 @@ export class SegmentCopy {
   }
 
   /**
-   * Skips the damage at `place`, and records which of its offsets no peer has. Returns the place of
-   * the next intact batch.
+   * Skips the damaged bytes at `place`, and returns the position and offset of the next intact
+   * batch. Adds the skipped offsets that no other replica can supply to `missing`.
    */
   async #skip(place: Boundary): Promise<Boundary> {
     this.stop ??= { place };

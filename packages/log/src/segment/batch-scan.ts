@@ -87,7 +87,7 @@ export interface ScanOptions {
   readonly to: number;
   /** If set, the CRC of every batch is checked. */
   readonly crc32c?: Crc32c;
-  /** If set, the CRC of markers is checked. The visitor only gets markers that were checked. */
+  /** If set, the scan verifies the CRCs of transaction markers, and passes the decoded markers to its callback. */
   readonly markerCrc32c?: Crc32c | undefined;
 }
 

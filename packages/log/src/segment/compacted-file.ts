@@ -11,8 +11,8 @@ import { SegmentIndexes } from './segment-indexes.ts';
 /** Size of the write buffer, which collects small batches into one write. */
 const BUFFER_BYTES = 2 ** 18;
 /**
- * The new file is synced whenever this many bytes were added. A file system like ext4 also writes
- * this file when another log is synced, so appends would have to wait for a large backlog.
+ * The compacted file is synced whenever this many bytes were added. On ext4, an fsync of any log
+ * can also flush this file, so a large amount of unsynced data here would delay producers.
  */
 const SYNC_BYTES = 2 ** 20;
 
@@ -76,13 +76,13 @@ export class CompactedFile {
     else this.#waiting.push({ original: batch, result: undefined });
   }
 
-  /** Like `add`, for a batch that was changed, and may still be being compressed. */
+  /** Appends `result`, the compacted form of the batch `original`. It is a promise during compression. */
   async addChanged(original: Uint8Array, result: Uint8Array | Promise<Uint8Array>): Promise<void> {
     // Only one batch is compressed at a time.
     if (this.#waiting.length > 0) await this.settle();
     if (result instanceof Promise) {
       this.#waiting.push({ original, result });
-      // If the file is discarded first, nobody waits for the result.
+      // Avoid an unhandled rejection: if compaction is aborted, this promise is never awaited.
       result.catch(() => undefined);
     } else this.#appendChanged(original, result);
   }
@@ -98,8 +98,8 @@ export class CompactedFile {
 
   #appendChanged(original: Uint8Array, result: Uint8Array): void {
     const growth = result.length - original.length;
-    // The rewritten batch could make the file too large. The original batch is just as valid; it
-    // only keeps more records than necessary.
+    // Compaction can enlarge a batch, by changing its timestamp deltas. If the segment could then
+    // exceed its maximum size, keep the uncompacted batch.
     if (growth > this.#room) {
       this.#append(original);
       return;

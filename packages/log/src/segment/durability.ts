@@ -23,11 +23,11 @@ export interface DurabilityDeps {
    */
   readonly writeTail?: (() => void) | undefined;
   /**
-   * Adds the log to the file `durable-logs`. Runs after the log's first sync, before any of its
-   * records counts as durable.
+   * Records on disk that this log has records, so that its loss would be noticed. It is called
+   * after the log's first sync, before those records count as durable.
    */
   readonly beforeFirst?: (() => Promise<void>) | undefined;
-  /** Syncs the data directory, in one call for many logs. */
+  /** Syncs the log directory's parent. Concurrent calls from different logs share one fsync. */
   readonly syncParent?: (() => Promise<void>) | undefined;
   /**
    * Called when the log's directory has been synced into its parent, and so survives a power cut.
@@ -62,18 +62,15 @@ export class Durability {
   #runEnd: Offset;
   /** Segments that were truncated since the last `run` began. */
   #truncated: readonly Segment[] = NONE;
-  /** Segments whose truncation the current `run` is making durable. */
+  /** The truncated segments that are being synced right now. */
   #truncatedInRun: readonly Segment[] = NONE;
   /**
-   * The segment with appends that only the journal makes durable. It moves to `#flushing` while a
-   * `run` syncs the segment's own file.
+   * The segment whose latest appends are synced through the shared journal, and not in its own
+   * file. While its own file is being synced, the segment is held in `#flushing` instead.
    */
   #journaled: Segment | undefined;
   #flushing: Segment | undefined;
-  /**
-   * Whether the next `run` must release (cancel) the log's entries in the journal. The log adds no
-   * new entries until then.
-   */
+  /** Whether the next sync must mark the log's journal entries as obsolete. */
   #mustRelease = false;
 
   readonly #deps: DurabilityDeps;
@@ -92,10 +89,7 @@ export class Durability {
     return this.#end;
   }
 
-  /**
-   * Whether the log's directory is new and not durable yet, so that its next sync waits for one of
-   * the `newLogSlots`.
-   */
+  /** Whether the log's directory was just created and has not been synced yet. */
   get isNew(): boolean {
     return this.#isNew;
   }
@@ -121,7 +115,7 @@ export class Durability {
     return this.#truncated.includes(segment) || this.#truncatedInRun.includes(segment);
   }
 
-  /** Whether an entry in the journal is enough to make the next append durable. */
+  /** Whether the next append can be made durable by syncing only the shared journal, and none of the log's files. */
   get mayJournal(): boolean {
     return !this.#isNew && !this.hasWork && this.#deps.journal?.acceptsAppends === true;
   }
@@ -138,25 +132,24 @@ export class Durability {
   }
 
   /**
-   * Makes the next `run` sync the segment whose latest appends are durable only in the journal.
-   * After that, the log needs none of its current journal entries.
+   * Makes the next sync include the segment file whose latest appends are durable only in the
+   * shared journal. After that, the log no longer needs its current journal entries.
    */
   flushJournaled(): void {
     if (this.#journaled !== undefined) this.#segments = including(this.#segments, this.#journaled);
   }
 
   /**
-   * Makes the next `run` cancel the log's journal entries, so that a restart does not replay them.
-   * Until then, the journaled part of a segment must not be rewritten, because a replay would bring
-   * the old bytes back.
+   * Makes the next sync mark the log's journal entries as obsolete. Wait for that sync before
+   * rewriting a segment, or crash recovery could replay the old entries into the new file.
    */
   releaseJournaled(): void {
     this.#mustRelease ||= this.#deps.journal?.lastAppend !== undefined;
   }
 
   /**
-   * Syncs the journaled appends in their segments and cancels their journal entries, blocking.
-   * Throws a DiskError, or a LogError (`diskFull`).
+   * Syncs the segments whose appends are durable only in the shared journal, then marks the log's
+   * journal entries as obsolete. Blocks until done. Throws a DiskError, or a LogError (`diskFull`).
    */
   releaseJournaledNow(): void {
     const { journal } = this.#deps;
@@ -246,10 +239,9 @@ export class Durability {
   }
 
   /**
-   * Makes all changes reported so far durable. `logEnd` is the current end of the log. Rejects with
-   * a LogError (`diskFull`) if there was no room for the buffered appends, or for an entry in a
-   * file of the data directory; it can then be called again. After any other rejection it is
-   * unknown what is on the disk.
+   * Syncs all changes of the log so far. `logEnd` is the current log end offset. If it rejects with
+   * the LogError `diskFull`, it can be retried. After any other error, the state on disk is
+   * unknown.
    */
   async run(logEnd: Offset): Promise<void> {
     this.#runEnd = logEnd;
@@ -259,8 +251,8 @@ export class Durability {
         await this.#deps.journal?.sync();
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
-        // The journal could not be synced, so sync the segment, which has the same bytes. If that
-        // fails on a full disk, the segment stays marked as unsynced for the next `run`.
+        // Syncing the journal has failed, so sync the segment file instead, which gets the same
+        // records.
         this.flushJournaled();
         syncsFiles = true;
       }

@@ -9,7 +9,7 @@ import type { OffsetIndex } from './offset-index.ts';
 import type { SegmentIndexes } from './segment-indexes.ts';
 
 export class IndexCheck {
-  /** The correct indexes. Complete after all batches were noted and `problem` was called. */
+  /** The indexes as rebuilt from the segment's batches. They are complete once `problem()` has been called. */
   readonly rebuilt: SegmentIndexes;
   readonly #stored: SegmentIndexes | undefined;
   #problem: string | undefined;
@@ -19,8 +19,8 @@ export class IndexCheck {
   #latest: number = NO_TIMESTAMP;
 
   /**
-   * `stored`: the indexes from the files; undefined if those are missing or invalid. `empty`: new
-   * indexes, which become `rebuilt`.
+   * `stored` holds the indexes to check, and is undefined if their files are missing or invalid.
+   * `empty` is filled with the correct entries during the check.
    */
   constructor(stored: SegmentIndexes | undefined, empty: SegmentIndexes) {
     this.#stored = stored;
@@ -52,8 +52,8 @@ export class IndexCheck {
    */
   problem(): string | undefined {
     this.rebuilt.complete();
-    // Do not report missing indexes if no record has a timestamp: the time index is then rightly
-    // empty, and cannot be told from a lost index.
+    // If no record has a timestamp, the time index is empty, and an empty index is loaded as if it
+    // were missing. So do not report missing indexes in that case.
     if (this.#latest === NO_TIMESTAMP && this.#stored === undefined) return undefined;
     if (this.#stored === undefined) return 'they are missing or damaged';
     if (this.#problem !== undefined) return this.#problem;
@@ -68,8 +68,9 @@ export class IndexCheck {
 }
 
 /**
- * Whether the stored index has lost its last entries. An index that was written with a larger
- * `index.interval.bytes` has fewer entries too, but at other positions.
+ * Whether the stored index has lost its last entries. Having fewer entries does not prove that,
+ * because `index.interval.bytes` may have changed. So its last entry must also match the rebuilt
+ * index.
  */
 function isShortened(stored: OffsetIndex, rebuilt: OffsetIndex): boolean {
   if (stored.entries >= rebuilt.entries) return false;

@@ -36,9 +36,9 @@ import { JournalBackedFile } from '../journal/journal-backed-file.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
- * A new log is stored only in the broker's shared journal, and is later copied to its own files.
- * Appends that arrive during the copy are copied and synced in up to this many asynchronous rounds.
- * After that, a blocking sync keeps further appends out, so that the copy ends.
+ * While a new log is copied from the shared journal to its own files, more appends may arrive. The
+ * copy tries this many times to catch up asynchronously. Then it blocks the event loop, so that it
+ * can finish without further appends.
  */
 const CATCH_UP_ROUNDS = 3;
 
@@ -59,10 +59,7 @@ export interface LogFilesDeps {
 export interface RemovalSteps {
   /** Resolves when the files are not in use any more. */
   readonly idle: () => Promise<void>;
-  /**
-   * Called when the directory is durably renamed for deletion. Its files are deleted after this
-   * has ended.
-   */
+  /** Called once the log's directory is durably renamed for deletion. It is awaited before the files are deleted. */
   readonly renamed: () => Promise<void>;
 }
 
@@ -75,10 +72,7 @@ export class LogFiles {
    * shared journal stores its records. Undefined before the first append, and once the files exist.
    */
   #journalBacked: JournalBackedFile | undefined;
-  /**
-   * Whether the log, stored only in the shared journal at first, now has its own directory, but a
-   * power cut could still undo that directory's rename to its final name.
-   */
+  /** Whether the log's new directory was renamed from its temporary name, and that rename is not synced yet. */
   #isUnsettled = false;
   /**
    * Whether creation of the files has begun: the directory may exist, although not all files do.
@@ -86,7 +80,7 @@ export class LogFiles {
   #isBegun = false;
   #isClosed = false;
 
-  /** `journalBacked` is the log's segment, if it was opened from the journal. */
+  /** `isMade`: the log's files exist. `journalBacked`: its in-memory segment, if it is stored only in the journal. */
   constructor(host: LogFilesDeps, isMade: boolean, journalBacked: JournalBackedFile | undefined) {
     this.#host = host;
     this.#isMade = isMade;
@@ -105,15 +99,16 @@ export class LogFiles {
   /** Whether this many bytes can be appended without creating files first. */
   acceptsNow(bytes: number): boolean {
     if (this.#isMade) return true;
-    // Once the log's directory may exist, records must not be stored in the shared journal alone. A
-    // restart that finds the directory ignores such journal entries, so the records would be lost.
+    // Once creation of the log's directory has begun, appends must wait for the files. If they went
+    // only to the shared journal, a restart would lose them: it would find the directory and use
+    // that.
     const memory = this.#isBegun ? undefined : this.#host.deps.journal?.journalBackedMemory;
     return memory?.acceptsNow(bytes, this.#journalBacked) ?? false;
   }
 
   /**
-   * Makes sure that an append of this size has a place, in the journal or in the log's own files.
-   * Call it before each append. Throws like `makeNow`.
+   * Call it before each append. If the log has no files yet and the append cannot be stored in the
+   * shared journal alone, creates the files synchronously. Throws a LogError.
    */
   prepare(bytes: number): void {
     if (this.#isMade) return;
@@ -185,8 +180,8 @@ export class LogFiles {
     const { directory, topicId, deps } = this.#host;
     const { disk } = deps;
     if (this.#journalBacked !== undefined) return this.#removeJournalBacked(steps);
-    // Never delete the directory of another topic. If the log has its files, the topic id was
-    // already compared when it was opened.
+    // If this log has not created its files yet, a directory at this path may belong to another
+    // topic of the same name. So check its topic id before deleting it.
     const isOwn =
       this.#isMade ||
       (disk.exists(directory) && (readTopicId(disk, directory) ?? topicId) === topicId);
@@ -208,8 +203,8 @@ export class LogFiles {
     const { directory, deps } = this.#host;
     await idle();
     await deps.disk.syncDirectory(parentOf(directory));
-    // Delete the files even if `renamed` fails: a full disk may be the cause, and then the space is
-    // needed most.
+    // Delete the files even if the `renamed` callback fails. It may have failed because the disk is
+    // full, and deleting the files frees space.
     await renamed().finally(() => deps.disk.removeTree(deleted));
   }
 
@@ -271,8 +266,9 @@ export class LogFiles {
     try {
       await Promise.all([metadata.datasync(), real.datasync(), disk.syncDirectory(aside)]);
       let size = content.length;
-      // Copy what was appended meanwhile, until the file has caught up with the log. If the log is
-      // truncated (`cuts` changes), give up: the copy is retried later.
+      // Copy the records that were appended during the sync, until the file has the whole log. Give
+      // up if the log is truncated meanwhile (`cuts` counts truncations); the copy is retried
+      // later.
       for (let round = 0; !this.#isOver(journalBacked) && journalBacked.cuts === cuts; round++) {
         if (journalBacked.size() === size) {
           this.#nameIt(journalBacked, real, aside);
@@ -281,15 +277,14 @@ export class LogFiles {
         }
         real.write(journalBacked.content(size), size);
         size = journalBacked.size();
-        // After a few attempts the sync blocks, so that no append can arrive during it. Otherwise
-        // the copy of a log that keeps growing would never finish.
+        // New appends can arrive during each asynchronous sync, so this loop might never catch up.
+        // After a few rounds, use a blocking sync.
         if (round < CATCH_UP_ROUNDS) await real.datasync();
         else real.datasyncNow();
       }
     } finally {
       metadata.close();
-      // Remove the temporary directory if it has not become the log's directory, for example
-      // because `makeNow` has created the log's files in the meantime.
+      // If the copy has failed or was abandoned, remove its temporary directory.
       if (!isNamed) {
         real.close();
         this.#removeAside(aside);
@@ -360,9 +355,9 @@ export class LogFiles {
   }
 
   /**
-   * Call it once the log's directory is durable under its final name. It cancels the journal
-   * entries from the time when the log had no files of its own. Otherwise, if the directory were
-   * lost, recovery would rebuild the log from those early entries and not notice the loss.
+   * Call it once the new log's directory is durable. Marks the journal entries that held the log
+   * until then as obsolete. Otherwise, if the directory were lost later, recovery would rebuild an
+   * outdated log from those entries instead of reporting the loss.
    */
   named(): void {
     if (this.#isUnsettled) this.#host.deps.journal?.account.releaseLater();

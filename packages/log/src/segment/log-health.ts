@@ -13,8 +13,8 @@ export interface HealthEvents {
   /** Called once, when the log goes offline. */
   readonly onOffline?: ((reason: LogError) => void) | undefined;
   /**
-   * Called when a read finds damage. If it returns true, the log stays online, because the owner
-   * needs the intact part. Default: false.
+   * Called when a read finds damage. If it returns true, the log stays online, so that its
+   * undamaged records remain readable. By default, the log goes offline.
    */
   readonly continuesAfterDamage?: ((damage: LogError) => boolean) | undefined;
   /**
@@ -63,10 +63,7 @@ export class LogHealth {
     if (this.#state !== 'online') throw this.refusal;
   }
 
-  /**
-   * Throws if a write or sync has failed, because invariant L3 forbids further writes to such a
-   * log. After a failed read, pending data may still be written.
-   */
+  /** Throws if an earlier write or sync has failed. A failed read does not prevent writing buffered data. */
   assertWritable(): void {
     if (this.#hasFailedWrite) throw this.refusal;
   }
@@ -96,17 +93,15 @@ export class LogHealth {
     this.#damage = undefined;
   }
 
-  /**
-   * Takes the log offline if it is damaged. Call it when the owner no longer needs the intact part.
-   */
+  /** Takes the log offline if it is damaged, and was kept online only to serve its undamaged records. */
   giveUp(): void {
     if (this.#damage !== undefined) this.fail('the log is damaged', this.#damage.cause, 'read');
   }
 
   /**
-   * Takes the log offline and returns the error to throw (invariant L3: no appends after a failed
-   * write or fsync). `during` names the failed operation. The data on disk is still trusted after a
-   * failed read, or a write to a full disk, but not after an fsync that found the disk full.
+   * Takes the log offline and returns the error to throw. `during` names the failed operation.
+   * After a failed write or sync, the log's files are also marked as untrustworthy, unless it was
+   * only a write that found the disk full.
    */
   fail(what: string, cause: unknown, during: 'read' | 'write' | 'sync' = 'write'): LogError {
     const isDisk = cause instanceof DiskError && (cause.code !== 'FULL' || during === 'sync');
@@ -128,7 +123,8 @@ export class LogHealth {
     );
     this.#state = 'offline';
     this.#reason = reason;
-    // The log's owner reports the failure, because it knows what the operator must do.
+    // If there is a listener, leave the logging to it, because it can give the operator better
+    // advice.
     if (this.#events.onOffline !== undefined) this.#events.onOffline(reason);
     else this.#logger.error('log went offline', { reason: reason.message });
     return reason;
@@ -155,10 +151,7 @@ const isDamage = (cause: unknown): boolean =>
   cause instanceof BatchError ||
   (cause instanceof LogError && cause.kind === 'corrupt');
 
-/**
- * Whether the failure may leave the rest of the log intact: damage, an unreadable sector or a
- * missing file.
- */
+/** Whether the error may affect only part of the log: corrupt data, an unreadable sector or a missing file. */
 const isLocal = (cause: unknown): boolean =>
   isDamage(cause) ||
   (cause instanceof DiskError && (cause.code === 'IO' || cause.code === 'NOT_FOUND'));

@@ -238,8 +238,9 @@ export class LogReads {
   }
 
   /**
-   * Runs `find` on the segment, and once more if a wrong index had to be rebuilt. Returns undefined
-   * if it fails because the log was truncated or the segment deleted in the meantime.
+   * Runs `find`. If that fails because the segment's index is corrupt, rebuilds the index and
+   * retries. Returns undefined if it fails because the log was truncated or the segment deleted
+   * meanwhile.
    */
   async #lookUp<Found>(
     segment: Segment,

@@ -32,7 +32,7 @@ import { NO_PACE, runInSlices } from '../files/steps.ts';
 import { validateStoredBatch } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
-/** What a scrub needs from its log. */
+/** The view of a log that a scrub (a background check for damage) uses. */
 export interface ScrubHost {
   readonly directory: string;
   readonly segments: SegmentList;
@@ -79,10 +79,7 @@ interface Place {
    */
   readonly indexes: IndexCheck | undefined;
   position: number;
-  /**
-   * The offset at which the batch before `position` ends. Undefined if the position came from an
-   * index.
-   */
+  /** The base offset that the next batch should have. Undefined if no preceding batch has been read. */
   expected: Offset | undefined;
   /** Minimum size of the next read: the size of the batch at `position`. */
   atLeast: number;
@@ -158,10 +155,7 @@ export class LogScrub {
     return segment.isRemoved || this.#host.generation() !== generation;
   }
 
-  /**
-   * Returns the segment and position to read next, opening the next segment if necessary. Undefined
-   * at the end of the scrub.
-   */
+  /** Returns the segment and byte position to verify next, or undefined once all segments are verified. */
   async #current(): Promise<Place | undefined> {
     this.#host.range();
     const { segment } = this.#place ?? {};
@@ -295,7 +289,7 @@ export class LogScrub {
     const isStale = place !== undefined && this.#isStale(place);
     this.#leave();
     if (error instanceof LogError) {
-      // The log was closed, is offline, or has no disk space for its buffered appends.
+      // End the scrub without reporting damage: the log is closed or offline, or the disk is full.
       this.close();
       return undefined;
     }

@@ -28,13 +28,13 @@ export interface RecoveryOptions {
    * shutdown.
    */
   readonly recoveryPoint?: Offset | undefined;
-  /** The log had synced records, so its directory must exist and not be empty. Default: unknown. */
+  /** Whether the log is known to have had synced records. If so, a missing or empty directory is an error. */
   readonly heldRecords?: boolean | undefined;
-  /** The log start, if it is above the start of the first segment. */
+  /** The first readable offset on the local disk. Default: the base offset of the first segment. */
   readonly localLogStartOffset?: Offset | undefined;
   /**
-   * The log start offset in the checkpoint file. Segments are deleted only after that file is
-   * durable, so a log that starts at a higher offset has lost segments. Default: unknown.
+   * The checkpointed log start offset, if known. It is always saved before segments are deleted, so
+   * if the first segment starts above this offset, segments were lost.
    */
   readonly startProof?: Offset | undefined;
   /**
@@ -51,7 +51,7 @@ export interface RecoveryOptions {
    * If the log does not exist, create its files only at `make` or the first append. Default: false.
    */
   readonly makeLater?: boolean | undefined;
-  /** The only segment of a log that has no directory, because it is durable in the journal. */
+  /** For a new log that has no directory yet: its single segment, loaded into memory from the shared journal. */
   readonly journalBacked?: JournalBackedFile | undefined;
 }
 
@@ -71,7 +71,7 @@ export interface PartitionLogDeps {
   /** Limits the open segments of all logs of a broker. Default: the log has its own cache. */
   readonly cache?: SegmentCache;
   readonly writes?: WriteCount;
-  /** Rejects appends when the disk is almost full. Default: only the disk itself does. */
+  /** Tracks free disk space, to reject appends before the disk is completely full. Default: no such check. */
   readonly space?: FreeSpace;
   /**
    * Decompresses batches for look-ups by timestamp. Without it, a look-up finds only the compressed
@@ -93,9 +93,9 @@ export interface PartitionLogDeps {
    */
   holdsRecords?(): Promise<void>;
   /**
-   * Called when the log gets a second segment, and before old segments are deleted. Must record
-   * durably that the log starts at `start`, so that segments below are not reported as missing.
-   * Default: nothing, and old segments are deleted one by one.
+   * Must durably save `start` as the log start offset, so that recovery can tell deleted segments
+   * from lost ones. Called when the log gets a second segment, and before old segments are deleted.
+   * Without this callback, each segment's deletion is synced separately.
    */
   beginsAt?(start: Offset): Promise<void>;
   /**
@@ -117,7 +117,7 @@ export interface PartitionLogDeps {
   onOffline?(reason: LogError): void;
 }
 
-/** The journal, as one log sees it. */
+/** One log's access to the write-ahead journal that all logs of the broker share. */
 export interface LogJournal {
   readonly account: JournalAccount;
   readonly journalBackedMemory: JournalBackedMemory;
@@ -130,8 +130,8 @@ export interface LogJournal {
 }
 
 /**
- * Which helper files (indexes, producer snapshot, leader epochs) to write when a log is closed:
- * `all`, so that it reopens without recovery; those `needed` for a clean shutdown; or `none`.
+ * Whether closing a log saves its indexes, producer snapshot and leader epochs. `all` always does,
+ * `needed` skips them if they are cheap to rebuild, and `none` never does.
  */
 export type ClosingFiles = 'all' | 'needed' | 'none';
 

@@ -31,7 +31,7 @@ export interface NewMarker extends Marker {
   readonly transactionVersion: number;
 }
 
-/** The last marker of a producer in a log. Its coordinator epoch is the highest so far. */
+/** A producer's last transaction marker. `coordinatorEpoch` is the highest among all its markers. */
 export interface LastMarker extends Marker {
   readonly producerEpoch: number;
   readonly offset: Offset;
@@ -58,7 +58,7 @@ export function markerOf(header: BatchHeader, bytes: Uint8Array, at = 0): Marker
     if (record.type !== 'commit' && record.type !== 'abort') return undefined;
     return { result: record.type, coordinatorEpoch: record.coordinatorEpoch };
   } catch (error) {
-    // A control record that cannot be decoded ends no transaction, like one of an unknown type.
+    // Treat a control record that cannot be decoded as not being a transaction marker.
     if (error instanceof BatchError) return undefined;
     throw error;
   }

@@ -37,8 +37,8 @@ export class OffsetIndex {
     for (let at = 0; at < bytes.length; at += ENTRY_BYTES) {
       const nextOffset = int32At(bytes, at);
       const nextPosition = int32At(bytes, at + 4);
-      // The batch at position 0 is never indexed, so this also rejects zeros, which a crash may
-      // leave.
+      // Offsets and positions must increase. No valid entry has position 0, so this also rejects a
+      // file that a crash has left filled with zeros.
       if (nextOffset <= offset || nextPosition <= position) return undefined;
       offset = nextOffset;
       position = nextPosition;
@@ -92,10 +92,7 @@ export class OffsetIndex {
     this.#entries++;
   }
 
-  /**
-   * The number of the last entry at or below `offset`, or -1. A search for `offset` starts at its
-   * position, or at the start of the segment.
-   */
+  /** Returns the index of the last entry whose offset is at most `offset`, or -1 if there is none. */
   floor(offset: number): number {
     const relative = offset - this.baseOffset;
     let low = 0;

@@ -32,7 +32,7 @@ export interface ReadRequest extends BatchCheck {
   readonly upTo: Offset;
   readonly maxBytes: number;
   readonly atLeastOne: boolean;
-  /** Opens the file again, instead of using the segment's handle. Default: false. */
+  /** Whether to reopen the segment file, so that the read notices if it was deleted or replaced. Default: false. */
   readonly byName?: boolean;
   /** Returns the memory to read into. Default: new memory. */
   readonly allocate?: TryAllocate | undefined;
@@ -41,7 +41,7 @@ export interface ReadRequest extends BatchCheck {
 /** The file or the index is damaged. */
 export class ReadFault extends Error {
   override readonly name = 'ReadFault';
-  /** The position came from the index, so the index may be wrong instead of the file. */
+  /** Whether the read began at a position from the offset index. If so, only the index may be corrupt. */
   readonly byIndex: boolean;
 
   constructor(message: string, byIndex: boolean) {
@@ -98,8 +98,8 @@ export class ReadPlan {
   }
 
   /**
-   * Takes the requested bytes. Returns the batches, or undefined if the bytes at the new `position`
-   * are needed too.
+   * Processes the bytes that the caller has read from the file, and returns the wanted batches. If
+   * it returns undefined, the caller must read again, at the updated `position` and `length`.
    */
   take(bytes: Uint8Array): Uint8Array | undefined {
     if (bytes.length < this.length) {

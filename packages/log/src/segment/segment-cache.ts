@@ -36,8 +36,8 @@ export class SegmentCache {
   }
 
   /**
-   * Releases a segment. Ignores disk errors, because its writes are synced, and it may belong to
-   * another log than the caller's.
+   * Closes a segment's file and unloads its indexes. Ignores disk errors: the segment is already
+   * synced, and its error must not fail an unrelated log that merely needed room in the cache.
    */
   evict(segment: Releasable): void {
     this.#open.delete(segment);

@@ -18,14 +18,11 @@ export type BatchFacts = Pick<
 /** A byte position in a segment at which a batch starts, with the offsets that are expected there. */
 export interface BatchPlace {
   readonly position: number;
-  /** True if the wanted batch is at `position`; false if the search must continue from there. */
+  /** True if the wanted batch starts exactly at this file position; false if it may come later in the file. */
   readonly exact: boolean;
-  /**
-   * The offset at which the previous batch ends. That is this batch's base offset, unless there is
-   * a gap.
-   */
+  /** The offset after the previous batch. The batch here starts at that offset, unless compaction left a gap. */
   readonly base?: Offset;
-  /** The last offset of the batch, if the position came from an index entry. */
+  /** The last offset of the batch at this file position. It is set if the position came from the offset index. */
   readonly last?: Offset;
 }
 
@@ -43,10 +40,7 @@ export class SegmentIndexes {
     this.#latest = this.times.last;
   }
 
-  /**
-   * The segment's maximum timestamp, as a time index entry. The entry's offset is the last offset
-   * of the batch in which that timestamp first occurs.
-   */
+  /** The segment's maximum timestamp, with the last offset of the first batch that has this timestamp. */
   get latest(): TimeIndexEntry | undefined {
     return this.#latest;
   }
@@ -94,8 +88,9 @@ export class SegmentIndexes {
       return 0;
     }
     const position = this.offsets.positionAt(last);
-    // The caller resumes indexing with the batch at `position`. Remove that batch's index entry,
-    // and set the byte count so that the entry is added again.
+    // The caller will index the batch at `position` again, so remove its entry. Pretend that
+    // `index.interval.bytes` have passed since the previous entry, so that the batch gets a new
+    // one.
     this.offsets.truncateToPosition(position);
     this.#bytesSinceEntry = this.#intervalBytes + 1;
     return position;

@@ -104,7 +104,7 @@ export class SegmentList {
     for (const segment of old) segment.retire();
   }
 
-  /** Seals the segment before the active one. */
+  /** After a roll, closes the previously active segment for appends, and writes its index files. */
   sealPrevious(): void {
     const sealed = defined(this.#segments.at(-2), 'the segment before');
     sealed.seal();
@@ -117,14 +117,14 @@ export class SegmentList {
   }
 
   /**
-   * Returns the log end offset that a truncation to `offset` would leave, which may be lower than
-   * `offset`. Throws a LogError if the batches there are damaged.
+   * Returns the log end offset that a truncation to `offset` would leave. It can be lower than
+   * `offset`, because only whole batches are kept. Throws a LogError if the batches near `offset`
+   * are damaged.
    */
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
     if (offset <= this.first.baseOffset) return offset;
     const end = this.of((offset - 1) as Offset).endBelow(offset, crc32c);
-    // The log would end below `offset`, so also check the earlier batches that a truncation to
-    // `end` relies on.
+    // If the log will be truncated at the lower offset `end`, verify the batches before `end` too.
     return end === offset ? end : this.endBelow(end, crc32c);
   }
 
@@ -173,8 +173,8 @@ export class SegmentList {
   dropOldest(count: number, oneByOne: boolean): void {
     const { disk, directory, durability } = this.#deps;
     assert(count < this.#segments.length, 'the active segment is never dropped', { count });
-    // A marker file `N.synced` states that segment N exists (`synced-segment.ts`). So changes to
-    // these files must be durable before any segment is deleted.
+    // Sync the directory first. Otherwise a power cut could bring back an old `N.synced` file,
+    // which says that segment N must exist, and recovery would report a deleted segment as lost.
     if (oneByOne) disk.syncDirectoryNow(directory);
     for (const segment of this.#segments.splice(0, count)) {
       segment.markDeleted();

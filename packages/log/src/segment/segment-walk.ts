@@ -7,7 +7,7 @@ import type { Marker } from './markers.ts';
 import type { Segment } from './segment.ts';
 import type { Steps } from '../files/steps.ts';
 
-/** The error for damage in durable data, which must never be truncated (L4). */
+/** Builds the error for corruption in synced data. Such data is never truncated automatically. */
 export const corrupt = (place: string, what: string): LogError =>
   new LogError(
     'corrupt',

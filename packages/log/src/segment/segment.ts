@@ -54,7 +54,7 @@ export type AcceptBatch = (header: BatchHeader, marker: Marker | undefined) => b
 
 interface Resumed {
   readonly end: ScanEnd;
-  /** The leader epoch of the last accepted batch. */
+  /** The leader epoch of the last valid batch that the scan has read. */
   readonly epoch: LeaderEpoch;
 }
 
@@ -144,8 +144,8 @@ export class Segment {
   }
 
   /**
-   * When the segment begins: the latest timestamp of its first batch or, without one, the time of
-   * the first write. Reads the batch header if necessary.
+   * Returns the maximum timestamp of the segment's first batch, reading it from disk if necessary.
+   * If that batch has no timestamp, returns the time of the first write to the segment.
    */
   beginsMs(nowMs: number): number {
     if (this.#firstTimestamp === undefined) runNow(this.#readFirstTimestamp(this.#sizeBytes));
@@ -154,14 +154,14 @@ export class Segment {
   }
 
   /**
-   * When the segment ends: its latest timestamp. As in Kafka, the time of the last write counts if
-   * no record has a timestamp from 1970 on.
+   * Returns the segment's maximum timestamp. As in Kafka, falls back to the time of the last write
+   * if no record has a non-negative timestamp.
    */
   endsMs(nowMs: number): number {
     return this.latest?.timestamp ?? this.writtenMs(nowMs);
   }
 
-  /** The time of the last write. After a restart only the file knows it. */
+  /** The time of the last write to the segment. After a restart, it is the file's modification time. */
   writtenMs(nowMs: number): number {
     return (this.#lastWriteMs ??= this.file().modifiedMs?.() ?? nowMs);
   }
@@ -219,8 +219,8 @@ export class Segment {
   }
 
   /**
-   * Opens the last segment after a clean shutdown: loads its indexes and reads the batch headers
-   * after their last entry. False if those do not lead to the end of the file. Then call `scan`.
+   * Opens the last segment after a clean shutdown, reading only its indexes and its last few batch
+   * headers. Returns false if the indexes do not match the file; the caller must then `scan` it.
    */
   *adoptClosed(): Steps<boolean> {
     const fileBytes = this.file().size();
@@ -237,16 +237,16 @@ export class Segment {
   }
 
   /**
-   * Reads all batches and rebuilds the indexes. Ends before a batch that does not continue the
-   * previous one, or for which `visit` returns false. During `visit`, `nextOffset` is where the
-   * previous one ends.
+   * Reads all batches and rebuilds the indexes. Stops at a batch that is invalid, has unexpected
+   * offsets, or makes `visit` return false. `this.nextOffset` advances only after each call of
+   * `visit`.
    */
   *scan(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
     this.#reset();
     return yield* this.scanRest(crc32c, visit);
   }
 
-  /** Like `scan`, but starts where `resumeAt` ended. */
+  /** Verifies and indexes the batches in the part of the file that has not been loaded yet. */
   *scanRest(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
     const file = this.file();
     const { indexes } = this;
@@ -259,8 +259,9 @@ export class Segment {
   }
 
   /**
-   * Restores the segment up to the offset of a `.recovery` file, reading only the headers of the
-   * last few batches. Returns false if these do not lead to that offset; then call `scan`.
+   * Loads the segment's indexes from a saved starting point, so that crash recovery can skip the
+   * batches before `start.offset`. Returns false if the saved data does not match the segment file;
+   * the caller must then `scan` the whole segment.
    */
   *resumeAt(start: RecoveryStart): Steps<boolean> {
     const { position, offset } = start;
@@ -304,10 +305,7 @@ export class Segment {
     this.#indexesChanged = true;
   }
 
-  /**
-   * Deletes the index files and keeps the indexes in memory, because the segment's file is about to
-   * be replaced.
-   */
+  /** Deletes the index files before compaction replaces the segment file. The indexes stay in memory. */
   dropIndexFiles(): void {
     assert(
       this.#state === 'sealed' && this.indexes !== undefined,
@@ -456,8 +454,8 @@ export class Segment {
   }
 
   /**
-   * Where the last batch that lies completely below `offset` ends. Checks the batches that
-   * `truncateTo` relies on, and throws a LogError if one is damaged.
+   * Returns the end offset that the segment would have after a truncation to `offset`, which keeps
+   * only whole batches. Throws a LogError if a batch near `offset` is damaged.
    */
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
     // Start at an index entry below `offset`: one at `offset` itself would not show where the
@@ -467,8 +465,8 @@ export class Segment {
     let isReached = false;
     const options = { file: this.file(), from, to: this.#sizeBytes, crc32c };
     const { position, error } = scanBatches(options, (header) => {
-      // Check the batch's offsets against the index entry or the previous batch, because the CRC
-      // does not cover the base offset.
+      // The CRC does not cover the base offset, so check the offsets separately. The first batch
+      // must match its index entry, and each later batch must follow the previous batch.
       const isNext = end === undefined ? header.lastOffset === last : this.#continues(end, header);
       if (!isNext) return false;
       if (header.nextOffset <= offset) end = header.nextOffset;
@@ -536,7 +534,7 @@ export class Segment {
     this.#cache.evict(this);
   }
 
-  /** Opens the file anew by its name, and keeps it open for appends. */
+  /** Reopens the segment's file after the log was idle, and keeps it open for appends. */
   wake(): void {
     this.#cache.evict(this);
     this.#file ??= this.#disk.open(this.path(LOG_SUFFIX), 'existing');
@@ -615,8 +613,8 @@ export class Segment {
   }
 
   /**
-   * Brings the indexes and the segment's end up to `endOffset`, by reading the batch headers from
-   * the last index entry before it. `to`: the byte position at which reading stops.
+   * Recomputes the segment's size, end offset and last index entries. Reads the batch headers from
+   * the last index entry below `endOffset`, and stops at that offset or at byte position `to`.
    */
   *#resume(indexes: SegmentIndexes, endOffset: number, to: number): Steps<Resumed> {
     const from = indexes.rewind(endOffset);

@@ -45,9 +45,9 @@ export function validateStoredBatch(
 }
 
 /**
- * Whether the batch of `size` bytes at position `at` may follow a batch that ends at offset `end`.
- * After a compaction gap, `end` cannot confirm the base offset. So the batch must then also not
- * overlap the next batch, if `bytes` includes that batch's base offset.
+ * Checks the base offset of the batch at position `at`, which the CRC does not cover. It must equal
+ * `end`, the offset after the previous batch. Where compaction may have left a gap, it may be
+ * higher, as long as the batch does not overlap the next batch in `bytes`.
  */
 export function mayFollow(
   end: number,

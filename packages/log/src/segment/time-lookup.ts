@@ -97,9 +97,9 @@ async function latestOfBatches(
 ): Promise<number> {
   const { latest } = segment;
   if (latest !== undefined && latest.offset >= from && latest.offset < to) return latest.timestamp;
-  // The last time index entry below `to` gives the maximum timestamp of the indexed batches up to
-  // there. If that entry lies in the range, only the batches after the last indexed one must be
-  // read.
+  // A time index entry holds the segment's maximum timestamp so far. If the last entry before `to`
+  // lies within the range, start with its timestamp, and read only the range's last few batches,
+  // which the index does not cover.
   const known = segment.indexes.times.below(to);
   const isKnown = known !== undefined && known.offset >= from;
   let found = isKnown ? known.timestamp : -1;
@@ -117,10 +117,7 @@ interface BatchIn {
   readonly header: BatchHeader;
 }
 
-/**
- * Reads the batches from a position to the end of a segment. Checks each one, also against the one
- * before.
- */
+/** Yields a segment's batches from `place` on, after verifying their CRCs and the order of their offsets. */
 async function* batchesFrom(
   segment: Segment,
   place: BatchPlace,
@@ -128,8 +125,8 @@ async function* batchesFrom(
 ): AsyncGenerator<BatchIn, void, undefined> {
   const end = segment.sizeBytes;
   let { position, base: expected } = place;
-  // How many of the bytes read are processed now. Unless the segment ends there, the last few are
-  // held back, so that each batch can be checked against the base offset of the next.
+  // How many bytes of a chunk can be processed. Verifying a batch needs the next batch's base
+  // offset, so the chunk's last few bytes serve only as look-ahead, unless the segment ends there.
   const usable = ({ length }: Uint8Array): number =>
     position + length < end ? length - LOG_OVERHEAD : length;
   while (position < end) {
@@ -204,8 +201,9 @@ async function firstIn(
 }
 
 /**
- * Opens a cursor over the batch's records. Undefined if the header already gives their offsets and
- * timestamps (log append time), or if they are compressed and there is no codec.
+ * Opens a cursor over the batch's records. Returns undefined if the caller should use the batch
+ * header instead: all records have the log append time, or they are compressed and `codecs` is not
+ * given.
  */
 async function recordsOf(
   batch: Uint8Array,

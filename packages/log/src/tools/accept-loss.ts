@@ -45,9 +45,9 @@ export interface AcceptedLoss {
 }
 
 /**
- * The caller must hold the lock of the data directory, so that no broker uses it. Throws a LogError
- * if one of the logs is not offline: then nothing was changed. Throws a DiskError if a rewrite
- * fails: that log stays untrusted, and the call can be repeated.
+ * Lets the named offline logs be opened again, although they may have lost records. The caller must
+ * hold the data directory's lock. Throws a LogError, and changes nothing, if a log is not offline.
+ * After a DiskError, the call can be repeated.
  */
 export function acceptLoss(disk: Disk, root: string, names: readonly string[]): AcceptedLoss[] {
   const failed = readFailedLogs(disk, root);
@@ -62,8 +62,8 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
   const isOffline = (name: string): boolean => {
     const [why, log] = [failed.get(name)?.why, parsePartitionName(name)];
     if (why === undefined || log === undefined) return false;
-    // An entry `cut` (truncated by recovery) in `failed-logs` does not change when the log goes
-    // offline. So for such a log, look for damage in its files.
+    // The status `cut` only says that recovery has truncated the log, not whether the log is
+    // offline. So treat such a log as offline only if its files are damaged.
     return why !== 'cut' || hasDamage(view, `${root}/${directories.of(log)}`);
   };
   const wrong = names.find((name) => !isOffline(name));
@@ -88,7 +88,8 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
       writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));
     }
     const bytes = rewrite(disk, directory, why === 'other' || why === 'cut');
-    // Replay the journal only after the rewrite, because the old files may be unreadable.
+    // Replay the journal into the fresh copies of the files: the originals may have had bad
+    // sectors.
     if (journaled?.isJournalBacked === false) runNow(replay(journaled, target));
     failed.set(name, { topicId, why: 'accepted' });
     writeFailedLogs(disk, root, failed);
@@ -103,8 +104,8 @@ function hasDamage({ disk, damaged }: JournalView, directory: string): boolean {
 }
 
 /**
- * Rewrites and syncs the log's files, and returns the number of bytes. Skips segments below the
- * recovery point, which were synced before the failure, unless the log is damaged.
+ * Replaces the log's files with synced copies, and returns the number of bytes copied. Unless the
+ * log is damaged, skips the segments below the recovery point, which are already safely on disk.
  */
 function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
   const { recoveryPoint } = knownExtentOf(disk, directory);
@@ -143,7 +144,7 @@ function copy(disk: Disk, path: string): number {
       const length = readable(from, piece.subarray(0, Math.min(piece.length, size - at)), at);
       if (length === 0) {
         if (piece.length <= SECTOR_BYTES) break;
-        // One bad sector fails a whole read, so go on by single sectors to keep all before it.
+        // One bad sector fails a whole read. Retry sector by sector, to save the data before it.
         piece = piece.subarray(0, SECTOR_BYTES);
         continue;
       }

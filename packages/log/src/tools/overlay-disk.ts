@@ -20,7 +20,7 @@ interface Entry {
    * in the overlay.
    */
   sourceEnd?: number;
-  /** The size of a file that was truncated or written to. A truncation does not read the file. */
+  /** The file's size after the changes made in memory. Undefined if the file is unchanged. */
   size?: number;
 }
 

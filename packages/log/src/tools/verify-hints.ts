@@ -18,8 +18,8 @@ import { decodeRecoveryStart } from '../files/recovery-start.ts';
 import { runNow } from '../files/steps.ts';
 
 /**
- * Yields what is wrong with each producer snapshot, `.txnindex` and `.recovery` file. All of them
- * can be rebuilt. Transaction indexes below `neededFrom` may be missing; see `AbortedFiles.read`.
+ * Checks a log's producer snapshots, `.txnindex` and `.recovery` files, and yields a path and a
+ * message for each problem. Skips `.txnindex` files that end below the offset `neededFrom`.
  */
 export function* validateHints(
   directory: string,

@@ -84,7 +84,7 @@ export interface LogReport {
    * `relevo log accept-loss`, the broker's next start deletes the records from this offset on.
    */
   readonly brokenAt?: Offset;
-  /** Records that are damaged, missing, or behind a damaged header in their segment. */
+  /** The offset ranges that cannot be read: they are damaged, missing, or follow a damaged batch header. */
   readonly unreadable: readonly OffsetRange[];
   /** The operator accepted with `relevo log accept-loss` that the log loses records. */
   readonly isLossAccepted: boolean;
@@ -99,7 +99,7 @@ export interface StoredBatch {
   readonly error: BatchError | undefined;
 }
 
-/** What the log in `directory` must contain, according to its data directory and its own files. */
+/** Reads the checkpoint files to find out which offsets the log in `directory` must contain. */
 export function knownExtentOf(disk: Disk, directory: string): KnownExtent {
   const slash = directory.lastIndexOf('/');
   const root = directory.slice(0, slash);
@@ -137,8 +137,8 @@ export const segmentBases = (disk: Disk, directory: string): Offset[] =>
   offsetsOf(disk, directory, LOG_SUFFIX);
 
 /**
- * The batches of a segment file, including invalid ones with a usable length field. Returns where
- * they end, and the error if that is before the end of the file.
+ * Yields the batches of a segment file, even invalid ones, as long as their headers can be parsed.
+ * Returns the byte position at which it stopped, with an error if that is not the end of the file.
  */
 export function* storedBatches(
   file: DiskFile,
@@ -256,7 +256,7 @@ class Verification {
    */
   #readFrom: Offset = 0 as Offset;
   readonly #unreadable: OffsetRange[] = [];
-  /** The offset at which the last intact batch ends, and how many findings of damage precede it. */
+  /** The offset after the last intact batch, and the value that the counter `#damages` had at that batch. */
   #intact: { readonly to: Offset; readonly damages: number } = { to: 0 as Offset, damages: 0 };
   #damages = 0;
   #brokenAt: Offset | undefined;
@@ -364,8 +364,8 @@ class Verification {
   }
 
   /**
-   * Reports a log's missing metadata file or segments. That counts as damage, unless no record of
-   * the log was ever synced.
+   * Reports that a log has no valid `partition.metadata` or no segments. That counts as damage if
+   * the log has ever had records; otherwise it is harmless.
    */
   #judgeMissing(topicId: Uuid | undefined, segments: number): void {
     const [path, what] =
