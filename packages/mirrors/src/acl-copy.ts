@@ -52,7 +52,7 @@ export class AclCopy {
     return { warnings: [...warnings, ...(await this.#report(link, rules, topics))], blockers: [] };
   }
 
-  /** Names the source's rules that would be missing after a promotion. */
+  /** Returns warnings about the source cluster's ACLs that this cluster would lack once mirroring ends. */
   async preview(link: Link): Promise<string[]> {
     if (!link.options.acls) return [];
     const { rules, code } = await tryRules(link);
@@ -138,8 +138,7 @@ function plan(
   );
   const own = new Set(ownTopics(image, link.name));
   // The topics whose ACLs are not kept in sync with the source cluster: promoted (no longer
-  // mirrored) topics, and this cluster's own. An earlier mirror with the same name may have copied
-  // ACLs for the latter.
+  // mirrored) topics, and topics that this mirror has never copied.
   const settled = new Set([...own, ...promoted]);
   const following = new Set(followed.filter((name) => !settled.has(name)));
   const mirrored = new Set([...following, ...promoted]);
@@ -166,9 +165,9 @@ function plan(
       rule.deny || rule.principal === 'User:*' || users.has('User:*') || users.has(rule.principal)
     );
   };
-  // Do not copy a prefix or wildcard ACL unchanged if it also matches topics that this mirror does
-  // not copy, or no longer copies (promoted topics). An ACL that this cluster already has is
-  // exempt, because its principal may have used it to create those topics.
+  // A prefix or wildcard ACL is too wide to copy if it also matches local topics that are not being
+  // mirrored: it would change who may access them. An ACL that was copied earlier stays, because
+  // its principal may have used it to create those topics.
   const isTooWide = (rule: Acl): boolean =>
     (covers(rule, own) || covers(rule, promoted)) && !image.acls.has(aclKey(rule));
   const grants = rules.filter(
@@ -201,8 +200,8 @@ function plan(
     ...missing.map((rule) => acls.recordOf(rule, link.name)),
   ].filter((rule) => !isFrozen(rule));
   changes.sort((a, b) => Number(a.deny === a.removed) - Number(b.deny === b.removed));
-  // A former primary topic that is now a mirror copy keeps its old ACLs. Find those that its source
-  // lacks, because they may have been revoked there.
+  // A topic that used to be writable here keeps its ACLs when it becomes a mirror of another
+  // cluster. Find the ACLs that the other cluster lacks: they may have been revoked there.
   const rejoined = new Set(
     topicsOfMirror(image, link.name).flatMap((one) =>
       followsSource(one) && one.cut ? one.name : [],
@@ -260,7 +259,7 @@ const covers = (rule: Acl, topics: ReadonlySet<string>): boolean =>
 const refusal = (code: string): string =>
   `the source does not show its ACLs (${code}): it needs an authorizer, and the mirror's user the right to describe the cluster; or leave out --acls`;
 
-/** A hosted source may lack DescribeAcls, or have kinds of ACLs that Kafka does not. */
+/** Reads the source's ACLs. Errors are returned, not thrown, since hosted Kafka services may lack the API. */
 const tryRules = (link: Link): ReturnType<typeof readRules> =>
   readRules(link).catch((error: unknown) => {
     if (!(error instanceof ApiError)) throw error;
@@ -306,7 +305,7 @@ async function usersAndQuotas({ source }: Link, { credentials }: ClusterImage): 
   const users = await ask(
     'users',
     source.call('any', DescribeUserScramCredentialsApi, () => ({
-      // An empty list means all users. With null, Kafka never answers a caller who lacks the right.
+      // Both [] and null mean all users, but with null Kafka never answers an unauthorized caller.
       users: [],
     })),
   );

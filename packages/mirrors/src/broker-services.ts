@@ -132,7 +132,7 @@ export interface LocalGroups {
   readonly list: () => Promise<{ readonly groups: readonly { readonly group: string }[] }>;
   readonly locate: (group: string) => Promise<LocatedCoordinator>;
   readonly committedOffsets: (group: string) => Promise<readonly CommittedOffset[]>;
-  /** Removes the members that read these topics. Those that are alive join again. */
+  /** Evicts the consumers of these topics from the selected groups. Consumers that still run will rejoin. */
   readonly removeReaders: (
     topics: ReadonlySet<string>,
     selectsGroup: (group: string) => boolean,

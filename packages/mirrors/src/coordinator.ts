@@ -80,7 +80,7 @@ export class Coordinator {
   readonly #link: Link;
   readonly #deps: CoordinatorDeps;
   readonly #rewinder: Rewinder;
-  /** Tracks the points to fail over to. Dropped when no topic is mirrored, to free its copy of group state. */
+  /** Tracks the offsets and group state that a failover would restore. Undefined while nothing is mirrored. */
   #moments: MomentKeeper | undefined;
   #layout: string | undefined;
   #outcome: Outcome = {
@@ -192,7 +192,11 @@ export class Coordinator {
     });
     const settings = await settingsOf(source, followed);
     const described = await describeAtSource(source, followed);
-    /** Returns the source topic's timeline (the identity of its record history); undefined without topic ids. */
+    /**
+     * Returns the source topic's timeline: an identifier that changes when a restore or failover
+     * may have given its offsets other records. Undefined if the source is too old to have topic
+     * ids.
+     */
     const timelineAtSource = (name: string, id: string): Timeline | undefined => {
       if (described === undefined) return id === ZERO_UUID ? undefined : firstTimeline(id);
       const topic = described.get(name);

@@ -34,7 +34,7 @@ export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
 export interface MirrorServices {
   /** The operations of administrators on mirrors. */
   readonly mirrors: Mirrors;
-  /** Tells other clusters that mirror this one its offsets at one instant, as points to fail over to. */
+  /** Serves consistent snapshots of this cluster's offsets to the remote clusters that mirror it. */
   readonly sourceMoments: SourceMoments;
   /**
    * Runs the mirrors. The broker must serve its RPC routes, notify it of metadata changes, and stop

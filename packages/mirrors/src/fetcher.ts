@@ -26,10 +26,7 @@ const LONG_POLL_MS = 500;
  * that the next fetch can include them soon.
  */
 const SHORT_POLL_MS = 50;
-/**
- * After a fetch response below this size, the next fetch is delayed. Each fetch names all
- * partitions, so the delay grows with their number.
- */
+/** After a fetch response below this size, the mirror pauses briefly so that more records accumulate. */
 const SMALL_ANSWER_BYTES = 256 * 2 ** 10;
 const LINGER_MS = 5;
 const LINGER_MS_PER_PARTITION = 0.05;
@@ -206,8 +203,8 @@ export class Fetcher {
       );
       if (bytes < SMALL_ANSWER_BYTES)
         await sleep(timers, LINGER_MS + all.length * LINGER_MS_PER_PARTITION);
-      // Wait for the previous appends to commit, but not for long. After that, fetches leave out a
-      // partition whose followers are slow.
+      // Wait for the previous appends to commit, but only briefly, so that one partition with slow
+      // followers does not hold up the others.
       await Promise.race([earlier, sleep(timers, LONG_POLL_MS)]);
     }
     this.#loops.delete(node);
@@ -299,12 +296,12 @@ export class Fetcher {
     const { problem } = copy;
     await copy.take(read, { offset: position.offset, askedMs, limit });
     if (read.highWatermark <= limit) return;
-    // Keep reporting the partition's last error while the records wait for their schemas: a
-    // successful fetch does not show that the source's registry works again.
+    // `take` can clear the partition's error. Restore it if the records still wait for their
+    // schemas to be copied: it may be an error of the source's schema registry that persists.
     if (position.offset >= limit) copy.problem = problem;
     const next = copy.position()?.offset ?? -1;
-    // If missing schemas have stopped the append, wait for them. An empty response is no sign of
-    // that: the source may still be loading the records from its object store.
+    // Records from offset `limit` on cannot be appended until their schemas are copied. Wait for
+    // the schemas if the log has reached that offset, or if batches arrived but none was appended.
     if (next >= limit || (next === position.offset && read.batches.length > 0))
       void this.#awaitSchemas(fetched, read.highWatermark);
   }

@@ -51,7 +51,7 @@ export interface GroupOffsetsDeps extends StateImportDeps {
 export class GroupOffsets {
   readonly #deps: GroupOffsetsDeps;
   readonly #import: StateImport;
-  /** What each mirror has seen of its source's offsets, by the mirror's name. */
+  /** For each mirror, by name: the detector of group offsets that were deleted in its source cluster. */
   readonly #deletions = new Map<string, OffsetDeletions>();
 
   constructor(deps: GroupOffsetsDeps) {
@@ -169,8 +169,8 @@ export class GroupOffsets {
   }
 
   /**
-   * Copies the source's group offsets in these topics, and returns warnings. It copies what it can,
-   * and then rejects if any are missing. A later call for the same mirror makes this call fail.
+   * Copies the source's group offsets in these topics, and returns warnings. If some offsets fail,
+   * it copies the others and then rejects. It also rejects if a newer call overtakes it.
    */
   async copy(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
     const { groups, brokerCalls, random } = this.#deps;
@@ -238,7 +238,7 @@ export class GroupOffsets {
     return abridged(warnings);
   }
 
-  /** Returns the offsets that were certainly deleted at the source, each as -1. */
+  /** Returns the group offsets that the source has deleted (not expired), with -1 as the offset value. */
   async #deleted(
     link: Link,
     followed: readonly MirroredTopic[],
@@ -246,8 +246,9 @@ export class GroupOffsets {
     fromMs: number,
   ): Promise<SourceGroup[]> {
     const { clock, image } = this.#deps;
-    // While topics are being promoted, look for deletions only in those. OffsetFetch then uses
-    // `requireStable`, so other topics' offsets with a pending transaction would look deleted.
+    // While some topics are being promoted (made writable), look for deletions only in those.
+    // OffsetFetch then uses `requireStable`, which withholds offsets with a pending transaction. In
+    // the other topics, such offsets would wrongly appear to be deleted.
     const final = followed.filter(({ phase }) => phase === 'promoting');
     const names = new Map(
       (final.length > 0 ? final : followed).map(({ name, sourceTopicId }) => [
@@ -277,9 +278,9 @@ export class GroupOffsets {
   }
 
   /**
-   * Turns the source's group offsets into commits, capped at the high watermarks here. Leaves out
-   * offsets that may point to different records, because the source's topic was created again or
-   * the partition's copy has stopped.
+   * Converts the source's group offsets into local commits, capped at the local high watermarks.
+   * Skips topics that were re-created at the source and partitions whose mirroring has stopped,
+   * because the same offset may mean different records in the two clusters.
    */
   async #copiesOf(
     link: Link,

@@ -34,7 +34,7 @@ interface TopicOffsetCount {
   readonly count: number;
 }
 
-/** Returns `metadata` without the source's topics that now mirror this cluster, in the reverse direction. */
+/** Filters the source cluster's metadata: drops the topics that are themselves mirrors of this cluster's. */
 export function withoutFollowers(
   image: ClusterImage,
   metadata: SourceMetadata,
@@ -44,7 +44,7 @@ export function withoutFollowers(
   return { ...metadata, topics: new Map(topics) };
 }
 
-/** Throws if the direction has been reversed, so that the source now mirrors one of these topics from here. */
+/** Throws if the two clusters have swapped roles, so that the former source now mirrors one of these topics. */
 export async function checkNoFollowers(
   image: ClusterImage,
   link: Link,
@@ -52,7 +52,7 @@ export async function checkNoFollowers(
 ): Promise<void> {
   const promoted = entries.filter(({ phase }) => phase === 'promoted');
   if (promoted.length === 0) return;
-  // Ignore an unreachable source: the log comparison that follows retries, and reports that.
+  // Ignore an unreachable source here. The caller contacts it next, and will report the error.
   const described = await describeAtSource(link.source, promoted).catch(() => undefined);
   const { name } = promoted.find((one) => isFollower(image, described?.get(one.name))) ?? {};
   if (name === undefined) return;

@@ -21,7 +21,7 @@ import type { Source } from './source/source.ts';
  * has about 200 KiB.
  */
 const DEFINITION_BYTES_MAX = 2 ** 20;
-/** Relevo's stream applications delete these topics' records as soon as they have processed them. */
+/** Matches the repartition topics of Relevo's stream applications, whose records are deleted once processed. */
 const OWN_REPARTITION_TOPICS = String.raw`[\w-]+\..+\.repartition`;
 const REFRESH_MIN_MS = 100;
 const RATE_MIN = 1024;
@@ -113,7 +113,7 @@ export const stopReasonOf = (image: ClusterImage, { topicId }: MirroredTopic): s
 export const resyncAdvice = (mirror: string, stopReason: string): string =>
   `${stopReason}; "relevo mirror resync ${mirror}" copies the topic again`;
 
-/** Says why a topic is not being copied, or returns undefined if all its partitions are. */
+/** Returns why the mirroring of a topic is stopped or paused, or undefined if it is running. */
 export function whyHalted(
   image: ClusterImage,
   link: Link,

@@ -26,7 +26,10 @@ export const ownTopics = (image: ClusterImage, mirror: string): string[] =>
     internal || image.mirroredTopics.get(id)?.mirror === mirror ? [] : name,
   );
 
-/** The schema subjects not copied by this mirror, plus `-key` and `-value` for each topic not copied by it. */
+/**
+ * Lists the schema subjects that belong to this cluster rather than to the mirror. That includes
+ * `TOPIC-key` and `TOPIC-value` for each local topic, even if those subjects do not exist yet.
+ */
 export const ownSubjects = (image: ClusterImage, mirror: string): string[] => [
   ...subjectNames(image).filter((subject) => mirrorOf(image, subject) !== mirror),
   ...ownTopics(image, mirror).flatMap(subjectsOfTopic),
@@ -53,8 +56,8 @@ export async function isOwnGroup(
 
 /**
  * Whether a share group keeps its local settings instead of getting the source's. It does if it
- * reads a writable topic, or was configured differently here. The latter does not count on a former
- * primary that has become a mirror, whose settings are merely outdated.
+ * reads a writable topic here, or if its settings were customized here. Settings left over from
+ * before its topics became mirrors count as outdated, not as customized.
  */
 export async function keepsSettings(
   deps: LivingHereDeps,
@@ -65,7 +68,7 @@ export async function keepsSettings(
   const image = deps.image();
   if (read.some(({ id }) => !readOnlyTopic(image, id))) return true;
   const copies = new Set(topicsOfMirror(image, mirror).map(({ topicId }) => topicId));
-  // `lastRestoreOf` also detects a topic that was writable here and has since become a mirror.
+  // Turning a writable topic into a mirror is recorded as a restore, so `lastRestoreOf` detects it.
   const hasRejoined = read.some((one) => copies.has(one.id) && lastRestoreOf(one));
   const theirs = new Map(settings);
   const isOwn = ([name, value]: [string, string]): boolean =>

@@ -101,9 +101,8 @@ export class Mirrors {
     const definition = altered(stored, given);
     const isOnlyPaused = isPaused && !given.source && !given.registry && !given.options;
     if (!isOnlyPaused) checkDefinition(definition);
-    // Validate the new definition against the source cluster only if more than the rate limit or
-    // the refresh interval changes. Pausing or slowing a mirror must work even if the source is
-    // overloaded.
+    // Skip the validation against the source cluster if only the rate limit or the refresh interval
+    // changes. Pausing or slowing a mirror must work even if the source is overloaded.
     const scopeOf = (one: api.MirrorDefinition): string =>
       encodeDefinition({
         ...one,
@@ -242,10 +241,9 @@ export class Mirrors {
   }
 
   /**
-   * Cancels a switchover, and makes the source's topics writable again, except those already
-   * promoted here. The metadata change stops a switchover that is still running. `prepareThaw`
-   * comes first, so that this call cannot reopen topics that a later switchover has closed to
-   * writes.
+   * Cancels a switchover, and makes the source's topics writable again, except those that are
+   * already writable here. `prepareThaw` is called first, so that a slow cancellation cannot
+   * unblock writes that a later switchover has blocked.
    */
   async #cancelSwitch(
     caller: Caller,
@@ -266,7 +264,10 @@ export class Mirrors {
     return { ...NO_PLAN, topics: this.#planned(entries) };
   }
 
-  /** Runs `begin` for the topics whose promotion has not begun, and adds the others to its plan. */
+  /**
+   * Calls `begin` to start promoting (making writable) the matching topics that are still mirrored.
+   * The returned plan also lists the matching topics whose promotion had already started.
+   */
   async #promoteWith(
     mirror: MirrorEntry,
     patterns: readonly string[],
@@ -320,8 +321,8 @@ export class Mirrors {
       audit,
     );
     const value = { event: 'rejoin', topics: transitions, problem: '', closes: false };
-    // Send this second change without `caller`, or the controller would refuse it as older than the
-    // first change. `basis`, the id of the first change, keeps the two in order.
+    // Omit `caller`: the controller refuses a client request that began before the mirror's last
+    // change, and this request has just made such a change itself. `basis` still ensures the order.
     const id = uuidFromBytes(random.bytes(16));
     await changes.alter({ name, basis, id, change: { case: 'transition', value } });
     await this.#untilCreated(plan.topics);
@@ -444,7 +445,7 @@ export class Mirrors {
     }
   }
 
-  /** Waits briefly for a failover point newer than this call, so that a test failover loses no older record. */
+  /** Waits briefly until a failover would keep all records that the source had at the time of this call. */
   #untilFreshMoment({ name }: MirrorEntry): Promise<void> {
     const nowMs = this.#deps.clock.wallMs();
     return this.#deps.admin.untilImage(
@@ -453,14 +454,14 @@ export class Mirrors {
     );
   }
 
-  /** Asks the source briefly whether the topics could be promoted, and which of them it has no more. */
+  /** Quickly checks whether the source cluster still serves these topics, and which of them it has deleted. */
   async #probe({ name }: MirrorEntry, entries: readonly MirroredTopic[]): Promise<Probe> {
     const { image, host, timers } = this.#deps;
     const { link } = host.running(name);
     const unknown = { isPromotable: false, gone: [] };
     if (entries.length === 0 || entries.some((one) => whyHalted(image(), link, one)))
       return unknown;
-    // A source that only changes a leader must not be taken for dead.
+    // Retry for a while, so that a leader election at the source is not mistaken for an outage.
     const patience = { waitMs: PROBE_MS, sleep: (delayMs: number) => sleep(timers, delayMs) };
     const look = async (): Promise<SourceMetadata> => {
       const metadata = await link.source.metadata(entries.map((one) => one.name));
@@ -501,7 +502,7 @@ export class Mirrors {
     return answer;
   }
 
-  /** Returns the id of the change. */
+  /** Sends a change of the mirror to the controller, and audits it. Returns the id generated for the change. */
   async #change(
     caller: Caller,
     { name, changeId: basis }: Pick<MirrorEntry, 'name' | 'changeId'>,

@@ -1,6 +1,7 @@
 /**
- * Prepares a source's ACLs for `acl-copy.ts`. Adds the kinds that DescribeAcls does not return.
- * Removes those that match this cluster's own groups and schema subjects, with a warning.
+ * Collects the source's ACLs that a mirror may copy, including those for schema subjects, which
+ * Kafka's DescribeAcls omits. ACLs that would affect this cluster's own groups or subjects are left
+ * out, with a warning.
  */
 import { aclKey, coversName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
@@ -27,7 +28,7 @@ interface Offer {
   readonly warnings: readonly string[];
 }
 
-/** `listed` are the rules that the source has shown over Kafka's protocol. */
+/** Returns the source's ACLs that may be copied. `listed` is the source's response to DescribeAcls. */
 export async function offeredRules(
   deps: OfferedRulesDeps,
   link: Link,
@@ -68,15 +69,18 @@ async function withoutOwnGroups(
   };
 }
 
-/** Reads ACLs for schema subjects and MQTT. The latter are not copied: name mappings differ by cluster. */
+/**
+ * Reads the source's ACLs for schema subjects. Its ACLs for MQTT topics only cause a warning,
+ * because each cluster maps MQTT names to topics in its own way.
+ */
 async function furtherRules({ image }: OfferedRulesDeps, link: Link): Promise<Offer> {
   const answer = await askSource(link.source, { wantsRules: true });
   const copied = copiedBy(image(), link).filter(({ type }) => type === 'subject');
   if (answer?.hasRules !== true) {
     const warning =
       'the source does not list rules for subjects and MQTT names, so any that it has are not copied';
-    // Keep the ACLs copied earlier: during a rolling upgrade, only some source brokers can list
-    // them.
+    // This source broker cannot list schema subject ACLs. Keep those copied earlier: the source may
+    // be in a rolling upgrade, in which only its newer brokers can list them.
     return { rules: copied, warnings: answer || link.registry ? [warning] : [] };
   }
   const ofType = (type: Acl['type']): Acl[] =>
@@ -113,8 +117,8 @@ function withoutOwnSubjects(
     ...mirrored.flatMap((name) =>
       coversName(rule, name) ? { ...rule, name, prefixed: false } : [],
     ),
-    // When a wide DENY is split up, repeat it for each ALLOW that it covered, so that it still
-    // wins.
+    // A prefix or wildcard DENY is replaced here by narrower ones. Add one for each ALLOW that the
+    // original overrode, so that those ALLOWs stay overridden.
     ...rules.flatMap((grant) =>
       rule.deny && !grant.deny && coversName(rule, grant.name) && !coversOwn(grant)
         ? { ...rule, name: grant.name, prefixed: grant.prefixed }

@@ -38,7 +38,10 @@ import type { SourcePosition, SourceRead } from './source/source.ts';
 const APPENDS_IN_FLIGHT = 2;
 const TIMEOUT_MS = 10_000;
 const RETRY_MS = 500;
-/** After this long without an answer, the source may have been restored from a copy of its disks. */
+/**
+ * After this long without a fetch response, the source's log is compared with the copy again,
+ * because the source may have been restored from a backup meanwhile.
+ */
 const UNWATCHED_MS = 3_000;
 /**
  * How many of the source cluster's leader epochs a mirror's checkpoint keeps for records below the
@@ -74,7 +77,7 @@ export class PartitionCopy {
   isChecked = false;
   /** Why the last attempt to copy has failed, or empty if it has succeeded. */
   problem = '';
-  /** It resolves when the last append is committed or has failed. */
+  /** Resolves when the latest append to the local log is committed or has failed. */
   appended: Promise<void> = Promise.resolve();
   readonly #at: PartitionAddress;
   readonly #leaderEpoch: LeaderEpoch;
@@ -82,8 +85,8 @@ export class PartitionCopy {
   readonly #commits = new Semaphore(1);
   #observed: Observed;
   /**
-   * The source's end offset at a wall time. Once the local high watermark reaches `end`, the copy
-   * counts as caught up as of that time.
+   * The source's log ended at offset `end` at the time `wallMs`. Once the local high watermark
+   * reaches `end`, the copy is known to have all records written before that time.
    */
   #goal: { readonly wallMs: number; readonly end: number } | undefined;
   #sourceStart = 0;
@@ -92,10 +95,9 @@ export class PartitionCopy {
   #isMaintaining = false;
   #retryMs = 0;
   /**
-   * After an interruption, the last copied batch is fetched again and compared. That detects a
-   * source restored from a disk backup, which leader epochs cannot, because it reuses them.
-   * `short`: the source's high watermark was below that batch, so a normal fetch must check for
-   * divergence.
+   * The state of the check, after lost contact, that the source still has the last copied batch.
+   * The source may have been restored from a backup, and reuse the same offsets and leader epochs.
+   * `short`: its high watermark was below that batch, so a normal fetch must check for divergence.
    */
   #comparison: 'due' | 'short' | 'done' = 'due';
   #watchedUntilMs = Infinity;
@@ -108,8 +110,8 @@ export class PartitionCopy {
     this.#deps = deps;
     const { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs } = this.checkpoint;
     this.#observed = { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs };
-    // A former primary that has become a mirror counts as caught up as of the time the logs
-    // diverged.
+    // If this topic was writable before it became a mirror, it already has the source's records up
+    // to the time at which the two clusters diverged (`cut.timeMs`).
     if (caughtUpMs === 0) this.#caughtUpAt(Math.max(this.topic?.cut?.timeMs ?? 0, 0));
   }
 
@@ -159,7 +161,7 @@ export class PartitionCopy {
     this.#watchedUntilMs = Infinity;
   }
 
-  /** Like `position`, for a fetch that is sent now. */
+  /** Call it right before a fetch. Returns the offset and epoch to fetch from, or undefined to skip the fetch. */
   nextFetch(): ReturnType<PartitionCopy['position']> {
     const log = this.#log();
     if (log === undefined) return undefined;
@@ -185,7 +187,10 @@ export class PartitionCopy {
     return { offset, lastEpoch: epochs.findLast((one) => one.startOffset < end)?.epoch ?? -1 };
   }
 
-  /** Stops mirroring if the source's batch at `offset` differs. `isFull`: the response hit its size limit. */
+  /**
+   * Stops the mirroring if the fetched batch at `offset` differs from the local one. `isFull` says
+   * that the fetch response hit its size limit, and so may have omitted this partition's batches.
+   */
   async compare(
     read: Extract<SourceRead, { kind: 'records' }>,
     offset: number,
@@ -314,9 +319,8 @@ export class PartitionCopy {
   }
 
   /**
-   * Starts the work that needs no contact with the source cluster: advancing the log start, ending
-   * the mirroring so that the topic can become writable, or storing the checkpoint. Call it
-   * regularly.
+   * Starts any due housekeeping: advancing the log start, saving the progress, or ending the
+   * mirroring so that the topic can become writable. Call it regularly.
    */
   maintain(): void {
     const log = this.#log();
@@ -492,8 +496,8 @@ function checkDone(outcome: AppendOutcome | DeletionOutcome): void {
 type Epochs = MirrorCheckpoint['epochs'];
 
 /**
- * Returns the source's leader epochs for the checkpoint, including those of the batches about to be
- * appended (`run`). Returns `known` itself if nothing changes.
+ * Extends `known`, the list of the source's leader epochs and their start offsets, by the epochs of
+ * the batches in `run`. Returns the same array if nothing changes.
  */
 function epochsAfter(known: Epochs, log: LedPartition, run: MirroredRun): Epochs {
   const kept = known.filter(({ startOffset }) => startOffset < log.logEndOffset);

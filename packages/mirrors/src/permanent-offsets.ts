@@ -1,12 +1,12 @@
 /**
- * Recognizes committed offsets that must never expire. A source flags them in the leader epoch
- * field, but only from metadata.version 17 on. So group names and commit metadata are checked too.
- * A false match only keeps an offset until its group commits here, or is deleted.
+ * Recognizes the source's committed offsets that must never expire, such as those of connectors.
+ * Sources flag them only from metadata.version 17 on, so they are also guessed from group names and
+ * commit metadata. A wrong guess just keeps an offset until its group commits here or is deleted.
  */
 import { isMarkedPermanent } from '@relevo/coordination/groups/offset-codec';
 import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
 
-/** The groups of connectors and redrives have these endings. */
+/** Name suffixes of the consumer groups that are used by connectors, and for resending dead letters. */
 const GROUP_SUFFIXES = [GROUP_SUFFIX, '.redrive'];
 /** Matches the offset metadata that stream applications commit. Their group names have no fixed pattern. */
 const STREAM_METADATA = /^\{"time":[^,]+,("last":[^,]+,"lastRead"|"caughtUp"):/;

@@ -29,7 +29,7 @@ import type { SourceMetadata, SourceTopic } from './source/source.ts';
 
 const NAMES_SHOWN = 5;
 const SHORT_TOMBSTONES_MS = 3600_000;
-/** A topic's settings for durability depend on its cluster, so the operator decides whether to keep them. */
+/** Durability settings are not mirrored, as they depend on the cluster. They are only suggested to the operator. */
 const DURABILITY = /^(min\.insync\.replicas|unclean\.leader\.election\.enable|flush\.mode)=/;
 
 export interface PlansDeps extends RunningMirrorDeps, OpenResourcesDeps, SourcePorts {
@@ -110,7 +110,7 @@ export async function planDefinition(
   };
 }
 
-/** Checks what the clients of the topics also rely on: groups, schemas, rights, other topics and the brokers' settings. */
+/** Checks that clients which move to this cluster would find their groups, schemas, ACLs and settings here. */
 async function planSurroundings(
   deps: PlansDeps,
   link: Link,

@@ -85,7 +85,7 @@ export class RunningMirror {
     );
   }
 
-  /** Drives the fetcher and the coordinator, and samples the progress. Call it regularly. */
+  /** Starts the mirror's due work on this broker, and samples its throughput and lag. Call it regularly. */
   update(entry: MirrorEntry, copies: readonly PartitionCopy[]): void {
     this.copies = copies;
     this.#fetcher.update(new Set(copies.filter(({ topic }) => topic && followsSource(topic))));
@@ -106,8 +106,8 @@ export class RunningMirror {
     const nowMs = this.#deps.clock.monotonicMs();
     const { lag } = this;
     const [first] = this.#samples;
-    // Estimate the time left from the first sample with a lag: the lag is 0 until the source has
-    // answered.
+    // Estimate the time left from how fast the lag shrinks. Skip leading samples with a lag of 0,
+    // which may have been taken before the source first answered.
     const start = this.#samples.find((one) => one.lag > 0);
     const msPerOffset =
       start && start.lag > lag ? (nowMs - start.atMs) / (start.lag - lag) : undefined;

@@ -11,8 +11,8 @@ const KEPT_BY_COMPACTION = [
 ] as const;
 
 /**
- * Whether the first batches of two reads at one offset belong to different histories. Either side
- * may have compacted its batch, so only what that cannot change is compared.
+ * Whether the copy and the source certainly have different batches at the same offset. Only the
+ * first batch of each buffer is compared, ignoring differences that compaction can cause.
  */
 export function areDifferent(copied: Uint8Array, atSource: Uint8Array): boolean {
   if (copied.length === 0 || atSource.length === 0) return false;
@@ -20,7 +20,8 @@ export function areDifferent(copied: Uint8Array, atSource: Uint8Array): boolean 
   const overlap = own.baseOffset < theirs.nextOffset && theirs.baseOffset < own.nextOffset;
   if (!overlap || own.recordCount === 0 || theirs.recordCount === 0) return false;
   if (KEPT_BY_COMPACTION.some((field) => own[field] !== theirs[field])) return true;
-  // Compaction also rewrites a whole batch, to put a delete horizon in place of its base timestamp.
+  // Even if compaction removes no record, it may store a delete horizon in the batch's base
+  // timestamp. The CRCs then differ although the records are equal.
   const isRewritten =
     own.attributes !== theirs.attributes || own.baseTimestamp !== theirs.baseTimestamp;
   if (!isWhole(own) || !isWhole(theirs)) return false;

@@ -53,7 +53,7 @@ import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
-/** After a periodic reread of subjects, wait at least this many times its duration, to limit registry load. */
+/** Limits the load on the source's registry: if rereading subjects takes 1 s, the next reread waits 9 s. */
 const TURN_GAP_FACTOR = 9;
 /** Schema ids that this cluster assigns are at least this far above those of the source. */
 const ID_GAP = 1_000_000;
@@ -251,9 +251,9 @@ export class SchemaCopy {
       state = replay(state, records, state).image;
       changes.push([subject, value]);
     };
-    // Move this cluster's next schema id far above the source's ids. The source may itself have
-    // been the target of a mirror, and have made such a jump. The distance is random, so that the
-    // two clusters are unlikely to assign ids from the same range.
+    // Move this cluster's next schema id far above the source's ids, so that schemas registered
+    // here do not collide with mirrored ones. The distance is random, because the source may make
+    // such a jump too, for a mirror of its own.
     const floor = highest(remote.versions.map(({ id }) => id)) + ID_GAP;
     if (state.lastSchemaId < floor)
       plan('', {
@@ -321,8 +321,8 @@ export class SchemaCopy {
   }
 
   /**
-   * Returns a function that reads JSON from the source's registry. Its errors never quote a
-   * response, which could come from any server that the broker reaches.
+   * Returns a function that reads JSON from the source's registry. Its errors never quote the
+   * response body, or a user could read internal servers by giving their URL as the registry's.
    */
   #client({ url, tls, authorization }: MirrorRegistry): Get {
     const { registryGet } = this.#deps;
@@ -403,8 +403,9 @@ async function hasRegistry(
 const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.max(a, b), 0);
 
 /**
- * Sorts problems into warnings and blockers. A clash of ids or versions always blocks. A schema
- * that cannot be stored blocks only if its subject is named after one of the topics.
+ * Decides which schema problems block the mirror and which are warnings. Id or version conflicts
+ * always block. A schema that cannot be stored blocks only if its subject belongs to one of
+ * `topics`.
  */
 function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): Findings {
   const [warnings, blockers]: [string[], string[]] = [[], []];

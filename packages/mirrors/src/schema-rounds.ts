@@ -1,8 +1,8 @@
 /**
- * Decides when the schemas of a mirror are copied. Records wait for a round of copying that began
- * after they were written, so no record arrives before its schema. Each round reads the registry's
- * index, which has all schema texts, so slow rounds are followed by longer pauses. While
- * rounds fail or are late, records that name no schema go ahead.
+ * Schedules the syncs ("rounds") that copy schemas from the source's registry. A record is mirrored
+ * only after a sync that began after it was written, so it never arrives before its schema. Slow
+ * syncs are followed by longer pauses, to limit the load on the registry. While syncs fail or are
+ * slow, records without a schema id are mirrored without waiting.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -26,7 +26,7 @@ import { firstSchemaUse } from './schema-use.ts';
  */
 const PAUSE = { perRoundMs: 9, minMs: 1_000, maxMs: 30_000 };
 const DEADLINE_MS = 120_000;
-/** If a schema sync takes longer than this, records are inspected, and those without a schema id go ahead. */
+/** If copying schemas takes longer than this, records that have no schema id are mirrored without waiting. */
 const LATE_AFTER_MS = 5_000;
 
 interface SchemaRoundsDeps extends Pick<Ports, 'clock' | 'timers'> {
@@ -95,9 +95,8 @@ export class SchemaRounds {
   }
 
   /**
-   * Waits for the next schema sync, and returns true. Returns false when syncs first fail or become
-   * slow. The caller should then call `limitOf` again, which now lets records without a schema
-   * pass.
+   * Waits for the next schema sync, and returns true. If that sync is the first to fail or be slow,
+   * returns false instead, so that the caller can go on with the records that need no schema.
    */
   nextInTime(): Promise<boolean> {
     const done = this.next().then(() => true);
@@ -110,10 +109,10 @@ export class SchemaRounds {
   }
 
   /**
-   * Returns the offset up to which `batches` may be appended, given that the schemas of records
-   * below `copiedTo` are copied. Later records without a schema pass too if schema syncs are slow,
-   * or if the topic is compacted: a copy that lags behind the source's compaction gets no failover
-   * point.
+   * Returns the offset up to which fetched `batches` may be appended. That is normally `copiedTo`,
+   * below which all records' schemas are copied. It extends to the first record with a schema id if
+   * schema syncs are slow, or if the topic is compacted: its copy must keep up with the source's
+   * compaction, or no consistent failover is possible.
    */
   async limitOf(batches: Uint8Array, copiedTo: number, isCompacted: boolean): Promise<number> {
     if (copiedTo === Infinity || !(this.#isLate || isCompacted)) return copiedTo;
@@ -131,10 +130,7 @@ export class SchemaRounds {
     this.#isProbing = false;
   }
 
-  /**
-   * Waits for the next schema sync if it is due soon, and otherwise returns the result of the last
-   * one. A long wait would hold up the copying of group offsets.
-   */
+  /** Returns the warnings of the last schema sync, or waits for the next sync if that is due soon. */
   recent(): Promise<readonly string[]> {
     return this.#waitMs > PAUSE.minMs && this.#last !== undefined ? this.#last : this.next();
   }
@@ -157,9 +153,9 @@ export class SchemaRounds {
       return await schemaCopy.copy(this.#link);
     } finally {
       this.#endedMs = clock.monotonicMs();
-      // The pause is proportional to the sync's duration. Exclude the time for copying new schemas:
-      // a longer pause collects more of them, which would lengthen the next pause again. Take the
-      // shorter of the last two syncs, to ignore an outlier.
+      // The pause before the next schema sync is proportional to this sync's duration. Time spent
+      // on new schemas is excluded: more of them pile up in a longer pause, so the pauses would
+      // keep growing. The shorter of the last two durations is used, to ignore an outlier.
       const tookMs = this.#endedMs - beganMs - schemaCopy.subjectsMsOf(this.#link);
       const pauseMs = PAUSE.perRoundMs * Math.min(tookMs, this.#lastTookMs);
       this.#pauseMs = Math.min(Math.max(pauseMs, PAUSE.minMs), PAUSE.maxMs);

@@ -1,4 +1,4 @@
-/** Reads the selected groups of a mirror's source. Whatever makes a result incomplete is added to `failures`. */
+/** Lists the consumer groups of a mirror's source cluster, and fetches their committed offsets. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { passing, refusalText } from '@relevo/domain/passing-states';
@@ -107,9 +107,9 @@ export async function deniedGroups({ source }: Link, names: readonly string[]): 
 }
 
 /**
- * Fetches the groups' committed offsets in `topics` from the source. Offsets in open transactions
- * are never returned. For the topics in `final`, which are being promoted, such offsets are
- * reported in `failures`, because they may still be committed.
+ * Fetches the groups' committed offsets in `topics` from the source. `final` names the topics whose
+ * mirroring is about to end. An offset of theirs that is pending in an open transaction is reported
+ * in `failures`, because no later call would copy it.
  */
 export async function fetchOffsets(
   { source }: Link,

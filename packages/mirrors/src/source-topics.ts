@@ -32,7 +32,7 @@ export interface SourceSettings {
   readonly config: ReadonlyMap<string, string>;
   /** The settings of the source's topic that are not copied, as `name=value`. */
   readonly dropped: readonly string[];
-  /** The settings that would tier the copy like its source, as `name=value`. Empty if that is not tiered. */
+  /** The source topic's tiered storage settings, as `name=value`. Empty if the topic is not tiered. */
   readonly tiering: readonly string[];
 }
 
@@ -126,8 +126,8 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceSetti
     if (configSource === BUILT_IN && !isPinned && isOwnDefault(name, value)) continue;
     try {
       if (FOLLOWED_SETTINGS.includes(name)) config.set(name, checkTopicSetting(name, value));
-      // Copy the schema context only if the source sets one. Kafka cannot, so users may set it
-      // here.
+      // Copy the topic's schema registry context only if the source sets one. Kafka has no such
+      // topic setting, so a value that a user has set on the copy must not be overwritten.
       else if (name === CONTEXT_SETTING && contextSetTo(value) !== undefined)
         config.set(name, checkTopicSetting(name, value));
       else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);
@@ -144,14 +144,14 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceSetti
   return { config, dropped, tiering: isTiered ? ['remote.storage.enable=true', ...local] : [] };
 }
 
-/** Returns a topic's settings with the names and values that mean the same here. */
+/** Translates a source topic's settings from Kafka's or Redpanda's names and values to Relevo's. */
 function inOwnTerms(configs: DescribeConfigsResult['configs']): Map<string, string> {
   const values = new Map<string, string>();
   for (const { name, value } of configs) if (value !== null) values.set(name, value);
   // Redpanda describes a limit that is switched off as -1.
   for (const name of ['delete.retention.ms', 'segment.ms'])
     if (values.get(name) === '-1') values.set(name, UNLIMITED);
-  // Kafka 3 has one limit for both directions, which applies unless a direction has its own.
+  // Kafka 3's `message.timestamp.difference.max.ms` is the fallback for these two settings.
   for (const name of ['message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'])
     if ((values.get(name) ?? UNLIMITED) === UNLIMITED)
       values.set(name, values.get(TIMESTAMP_DIFFERENCE) ?? UNLIMITED);

@@ -141,7 +141,7 @@ function topicStatus(
   };
 }
 
-/** Returns the moment that a failover would go back to. */
+/** Returns the point in time to which a failover would roll the mirrored topics back, if there is one. */
 function momentOf(
   image: ClusterImage,
   { name: mirror, selectsTopic }: Link,

@@ -52,9 +52,9 @@ export interface VerifyDeps extends CursorDeps {
 }
 
 /**
- * Compares the topics with their source, and yields the progress and result of each partition. If
- * some partitions cannot be decided, it reports the rest and then fails. With `needsAll`, a
- * selected topic without a copy is a difference.
+ * Compares mirrored topics with their source, and yields each partition's progress and result.
+ * Throws at the end if a comparison was inconclusive. With `needsAll`, a source topic that should
+ * be mirrored but does not exist here is reported as a difference.
  */
 export async function* verifyTopics(
   deps: VerifyDeps,
@@ -148,9 +148,9 @@ class Verification {
   }
 
   /**
-   * Returns the selected topics of the source that have no copy. That can happen while the mirror
-   * is paused, or if their names are taken here. After the promotion of all topics, only those with
-   * records count.
+   * Lists the source's topics that should be mirrored but never were, for example because a local
+   * topic has the same name. Once all mirroring has ended, topics that were never written to are
+   * ignored.
    */
   async #neverCopied(): Promise<string[]> {
     const link = this.#link;
@@ -208,9 +208,9 @@ class Verification {
       const checkpoint = checkpointOf(image, entry.topicId, report.partition);
       const { finalOffset, stopReason, startOffset: copiedFrom } = checkpoint;
       const isPromoted = image.mirroredTopics.get(entry.topicId)?.phase === 'promoted';
-      // If the source's log starts after the compared range, records are certainly lost only if
-      // mirroring is paused or has ended. A running mirror may have copied them since the
-      // verification began.
+      // The source may have deleted records that the copy lacked when the verification began. That
+      // proves a loss only if mirroring is paused or has ended, because a running mirror may have
+      // copied them in between.
       const standsStill = entry.phase === 'promoted' || isPaused(image, this.#link, entry.name);
       const maySkip =
         copiedFrom < 0 || copiedFrom >= start || this.#link.followsLogStart(entry.name);

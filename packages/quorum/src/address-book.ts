@@ -1,4 +1,4 @@
-/** Where a controller reaches the others, and which of them it keeps in touch with. */
+/** Tracks the network addresses of the other controllers in the Raft quorum. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { findMember, intentsOf, makeConfiguration } from '@relevo/raft/configuration';
@@ -31,8 +31,8 @@ export class AddressBook {
   }
 
   /**
-   * Undefined if the node is unknown. The node's own settings come first: if all voters have moved, they could not meet at the
-   * addresses in the log.
+   * Returns a node's address, if known. The local configuration overrides the Raft log: if all
+   * voters change their addresses, they must reach each other before they can update the log.
    */
   addressOf(id: BrokerId): string | undefined {
     return (

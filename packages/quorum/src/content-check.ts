@@ -1,7 +1,4 @@
-/**
- * Checks the state machine data in messages: only data that a restarting node could apply is
- * stored.
- */
+/** Validates the entries and snapshots in incoming Raft messages, so that no unreadable data is stored. */
 import type { LogIndex } from '@relevo/base/ids';
 import type { Message } from '@relevo/raft/messages';
 

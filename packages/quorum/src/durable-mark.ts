@@ -42,7 +42,7 @@ export interface WrittenMark extends Mark {
   readonly sequence: number;
 }
 
-/** Undefined if there is no mark. Throws a RangeError if the file is damaged. */
+/** Reads how far the Raft log is durable. Undefined if the file is missing; a RangeError if it is damaged. */
 export function readMark(deps: DurableMarkDeps, directory: string): WrittenMark | undefined {
   const bytes = readFile(deps.disk, `${directory}/${MARK_FILE}`);
   return bytes === undefined ? undefined : newestSlot(bytes, deps.crc32c);
@@ -63,7 +63,7 @@ export class DurableMark {
     return new DurableMark(deps, deps.disk.open(path, 'existing'), { ...mark, sequence: 1 });
   }
 
-  /** Continues with the existing file, which is durable when this returns. */
+  /** Opens the existing `durable-mark` file and fsyncs it. `found` is its current content. */
   static reopen(deps: DurableMarkDeps, directory: string, found: WrittenMark): DurableMark {
     const file = deps.disk.open(`${directory}/${MARK_FILE}`, 'existing');
     file.datasyncNow();
@@ -80,7 +80,7 @@ export class DurableMark {
     return this.#slot;
   }
 
-  /** Writes the mark, and resolves when it is durable. Calls must not overlap. */
+  /** Stores how far the Raft log is durable, and fsyncs that. Calls must not overlap. */
   async write(mark: Mark): Promise<void> {
     const slot = { ...mark, sequence: this.#slot.sequence + 1 };
     const position = (slot.sequence % 2) * SLOT_BYTES;

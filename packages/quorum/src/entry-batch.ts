@@ -35,8 +35,8 @@ export function entryToBatch(entry: Entry, crc32c: Crc32c): Uint8Array {
 }
 
 /**
- * Decodes complete batches whose CRCs have been checked. Throws a RangeError if `entryToBatch` did
- * not write them, or if key and header differ.
+ * Decodes Raft entries from record batches whose CRCs have been checked. Throws a RangeError if a
+ * batch is malformed, or if its offset and epoch differ from its entry's index and term.
  */
 export function entriesOfBatches(bytes: Uint8Array): Entry[] {
   const entries: Entry[] = [];

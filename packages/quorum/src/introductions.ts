@@ -61,11 +61,11 @@ import type { AddressBook } from './address-book.ts';
 
 export type VoterCondition = 'new' | 'started' | 'lost';
 
-/** The local voter; all methods return its current state. */
+/** The local voter, as needed for the handshake ("introduction") in which voters exchange their identities. */
 export interface IntroducedVoter {
   readonly key: ReplicaKey;
   condition(): VoterCondition;
-  /** The id of the cluster founding that this voter's log descends from, or empty if it is unknown. */
+  /** An id chosen when the quorum was created, to detect logs of unrelated quorums. Empty if unknown. */
   history(): string;
   isMember(key: ReplicaKey): boolean;
   /** Durably accepts a new cluster's first members. False if this voter is in a cluster or has agreed to others. */
@@ -73,15 +73,18 @@ export interface IntroducedVoter {
   /** Called when all voters have committed to these founding members, so that the cluster exists. */
   founded(members: readonly Member[]): void;
   term(): Term;
-  /** The peer itself has confirmed its term. */
+  /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
   hasTerm(peer: BrokerId, term: number): void;
-  /** A voter has introduced itself. */
+  /** Called when another voter has sent its identity and state in a handshake. */
   met(peer: Member, condition: VoterCondition, history: string): void;
   /** One id for each time that the node was started with this log, oldest first, including the current run. */
   incarnations(): readonly string[];
-  /** Returns the id of a run of the peer that we saw but `incarnations` lacks, as after a restore from backup. */
+  /**
+   * Detects a peer that was restored from an old backup. `incarnations` has an id for each time the
+   * peer was started. If it lacks the id that this node saw last, returns that id.
+   */
   missingStart(peer: ReplicaKey, incarnations: readonly string[]): string | undefined;
-  /** Called when our data directory proves to be an old backup: a peer saw a run of this node that it lacks. */
+  /** Called when a peer has detected that this node's data directory was restored from an old backup. */
   isOlderCopy(peer: BrokerId, laterIncarnation: string): void;
 }
 
@@ -125,9 +128,9 @@ interface Peer {
   timer: TimerHandle | undefined;
   failures: number;
   asking: boolean;
-  /** The last answer; undefined: none yet, or no contact since. */
+  /** The peer's reply to the latest handshake. Undefined if that handshake failed, or none was made yet. */
   answer: Answer | undefined;
-  /** Why there is no answer. */
+  /** Why the handshake with this peer has not succeeded, for log messages. */
   trouble: string;
 }
 
@@ -179,7 +182,7 @@ export class Introductions {
     });
   }
 
-  /** The voters that have said that they are part of a cluster. */
+  /** The peers that have reported that they belong to an existing cluster, rather than being new. */
   started(): BrokerId[] {
     return this.#peers.filter(({ answer }) => answer?.condition === 'started').map(({ id }) => id);
   }
@@ -286,7 +289,8 @@ export class Introductions {
       });
       return this.#answered(peer, response);
     } catch (error) {
-      // Peers on the first release lack `introduce`, and cannot detect that we are an older copy.
+      // Peers that run Relevo's first release lack this RPC. They cannot check whether this node
+      // was restored from an old backup, so treat that check as passed.
       if (isUnimplemented(error) && (await this.#answersItself(peer)))
         this.#acceptedBy.add(peer.id);
       peer.answer = undefined;
@@ -295,7 +299,7 @@ export class Introductions {
     }
   }
 
-  /** Checks that the peer itself is at its address. Stale DNS may lead to a broker without the quorum's calls. */
+  /** Whether the node at the peer's address has the expected id. Stale DNS may lead to a different broker. */
   async #answersItself({ id, channel }: Peer): Promise<boolean> {
     const options = { deadlineMs: overDistance(this.#deps, ANSWER_TIMEOUT_MS) };
     try {
@@ -333,9 +337,7 @@ export class Introductions {
     void this.#found(voter, founders).finally(() => (this.#founding = false));
   }
 
-  /**
-   * All configured voters with their directories; undefined if one of them is not known to be new.
-   */
+  /** Returns the members for a new cluster. Undefined until all configured voters have said they have no log. */
   #founders(voter: IntroducedVoter): readonly Member[] | undefined {
     const { voters, nodeId } = this.#options;
     const members: Member[] = [];

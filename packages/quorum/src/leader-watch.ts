@@ -25,7 +25,7 @@ export class LeaderWatch {
   #complainAtMs: number | undefined;
   #toldOfTerms = false;
 
-  /** `onLeaderless` is called with each line that says there is no leader. */
+  /** `onLeaderless` is called each time this class logs that the quorum has no leader. */
   constructor(logger: Logger, onLeaderless: () => void) {
     this.#logger = logger;
     this.#onLeaderless = onLeaderless;
@@ -55,7 +55,7 @@ export class LeaderWatch {
     }
   }
 
-  /** `reachable`: whether another voter has been heard from recently. */
+  /** Logs which voters are unreachable if the quorum has had no leader for a while. Call it regularly. */
   tick(
     nowMs: number,
     self: BrokerId,

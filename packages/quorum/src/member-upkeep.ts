@@ -32,12 +32,9 @@ export interface MemberUpkeepOptions {
 }
 
 const DEFAULT_DELAY_MS = 3000;
-/**
- * A voter that is silent for this long is down; one without a leader introduces itself about once a
- * second.
- */
+/** A voter counts as down after this long without a message. Even a leaderless voter sends one every second. */
 export const VOTER_TIMEOUT_MS = 2500;
-/** An observer that is silent for this long is dropped. It joins again when it is back. */
+/** A non-voting member is removed from the quorum after this long without a message. It can rejoin later. */
 const OBSERVER_GONE_MS = 30_000;
 /** The interval between checks, also after a failed step. */
 const PACE_MS = 200;
@@ -64,7 +61,10 @@ export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents
   };
 }
 
-/** Builds the change that makes a learner a voter. A first-time voter replaces the oldest entry of `vacant`. */
+/**
+ * Builds the change that makes a learner a voter. `vacant` lists removed voters that await a
+ * replacement. Unless the learner is getting its own vote back, it replaces the first of them.
+ */
 export function promotion(before: Intents, id: BrokerId): MembershipChange {
   const { returning, vacant = [] } = before;
   const isOwn = returning.includes(id) || vacant.includes(id);
@@ -91,7 +91,7 @@ export class MemberUpkeep {
     this.#options = options;
   }
 
-  /** A node has introduced itself to this one, the leader. */
+  /** Handles a node's handshake on the leader. Queues the node to be added if it, its disk or address is new. */
   heard(from: Member, configuration: Configuration, nowMs: number): void {
     const configured = this.#options.voters.find(({ id }) => id === from.id);
     const present = findMember(configuration, from.id)?.member;
@@ -139,7 +139,7 @@ export class MemberUpkeep {
     const shouldVote = (id: BrokerId): boolean =>
       !isRemoved(id) &&
       (intents.returning.includes(id) || this.#options.voters.some((one) => one.id === id));
-    // A silent learner may be down, or back with yet another disk. It must not block the next steps.
+    // Promote only learners that respond, so that a dead one does not block other changes.
     const isReady = ({ id }: Member): boolean =>
       shouldVote(id) && silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS;
     const promotions = learners.filter(isReady).map(({ id }) => promotion(intents, id));
@@ -185,7 +185,7 @@ export class MemberUpkeep {
       this.#turn = 0;
       this.#logger.info('members of the quorum changed', { peer, step: change.kind });
     } catch (error) {
-      // Usually the learner has not caught up yet. The change is retried after the others.
+      // Usually a learner is too far behind to be promoted. Try the other due changes first.
       this.#turn++;
       const facts = { peer, step: change.kind, error: messageOf(error) };
       this.#logger.debug('a change of the quorum members must wait', facts);

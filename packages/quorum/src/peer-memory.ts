@@ -1,11 +1,11 @@
 /**
- * Remembers the newest known start of each peer's data directory, in `peer-starts` in the quorum's
- * directory. If a peer comes back and does not know that start, it runs on an older copy of its
- * directory: it has lost votes and entries that it had promised to keep.
+ * Detects peers that were restored from an old backup, and so have lost Raft votes and entries. A
+ * node generates an id each time it starts, and sends its peers the list. The file `peer-starts`
+ * keeps each peer's newest id; the list of a restored peer lacks it.
  *
- * The file is written asynchronously, so a power cut may lose the newest starts. That is
- * acceptable, because the controller checks too (`decideRegistration`). A damaged file is
- * discarded: a flipped bit in it must not stop a healthy peer.
+ * The file is written asynchronously, so a power cut may lose the newest ids. That is acceptable,
+ * because the controller checks too (`decideRegistration`). A damaged file is discarded: a flipped
+ * bit in it must not stop a healthy peer.
  */
 import { isOlderCopy } from '@relevo/base/incarnation';
 import { messageOf } from '@relevo/base/errors';
@@ -41,9 +41,9 @@ export class PeerMemory {
   }
 
   /**
-   * Detects a peer that runs on an old backup. `incarnations` has an id for each time it was
-   * started, oldest first. Returns the id that we saw last if the list lacks it. Otherwise
-   * remembers the newest.
+   * Detects a peer that was restored from an old backup. `incarnations` has an id for each time the
+   * peer was started, oldest first. If it lacks the id that this node saw last, returns that id.
+   * Otherwise stores the newest id for the next check.
    */
   missingStart(
     { id, directoryId }: ReplicaKey,

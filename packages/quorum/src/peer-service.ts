@@ -32,7 +32,7 @@ export interface PeerServiceEvents {
   readonly closedBecause: () => string | undefined;
   /** Whether the node is a voter or learner, is configured to become one, or has introduced itself. */
   readonly isKnown: (id: BrokerId) => boolean;
-  /** Why a message must be refused, whoever sent it; undefined: it is fine. */
+  /** Validates the content of a Raft message. Returns the reason to refuse it, or undefined. */
   readonly problemWith: (message: Message) => string | undefined;
   readonly onCall: (from: BrokerId) => void;
   readonly onMessage: (message: Message) => void;
@@ -86,7 +86,7 @@ export class PeerService {
         if (!this.#streams.has(stream)) return;
         const closed = this.#events.closedBecause();
         if (closed !== undefined) {
-          // Normal while this node starts or stops, so neither side logs it as a refusal.
+          // The node is probably starting or stopping. That is normal, so log nothing.
           this.#streams.delete(stream);
           stream.cancel(new RpcError('UNAVAILABLE', closed));
           return;

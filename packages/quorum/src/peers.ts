@@ -1,9 +1,9 @@
 /**
- * The links to the other members. When one breaks, a connection attempt checks at once whether the
- * process of the peer is gone. A refusal is certain. If it is accepted, it is repeated shortly
- * after, because a dying process may close its connections before its listener. Lasting silence
- * counts as a refusal: the kernel accepts connections even for a slow process, but a dead container
- * takes its address with it.
+ * The connections to the other quorum members. When one breaks, a test connection checks whether
+ * the peer's process is dead. If the test is refused, the peer is dead. If it is accepted, it is
+ * repeated shortly after, because a dying process may close its listener last. Repeated timeouts
+ * also count as dead: the kernel accepts connections even for a slow process, whereas the address
+ * of a dead container does not respond at all.
  */
 import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
@@ -32,7 +32,7 @@ export interface PeersOptions {
 }
 
 const PROBE_TIMEOUT_MS = 100;
-/** This many unanswered attempts in a row count as a refusal. */
+/** A peer counts as dead after this many connection attempts in a row have timed out. */
 const SILENCES_MAX = 2;
 /** The delays between the connection probes after a peer's stream has broken. */
 const PROBE_AGAIN_MS: readonly number[] = [30, 100];
@@ -40,7 +40,7 @@ const PROBE_AGAIN_MS: readonly number[] = [30, 100];
 interface Peer {
   readonly id: BrokerId;
   link: PeerLink | undefined;
-  /** True if the peer has sent something since its stream last broke. Only then does a break cause a probe. */
+  /** Whether the peer has sent something since its stream last broke. */
   isUp: boolean;
   probing: boolean;
 }
@@ -76,7 +76,7 @@ export class Peers {
     peer.link?.heard();
   }
 
-  /** One of the two streams between us broke. */
+  /** Call it when the stream to or from a peer breaks. Checks whether the peer's process is dead. */
   broken(id: BrokerId): void {
     const peer = this.#peer(id);
     if (this.#closed) return;

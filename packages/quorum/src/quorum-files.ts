@@ -43,7 +43,7 @@ export interface StateOwner {
   readonly nodeId: BrokerId;
 }
 
-/** Members that were proposed as a cluster's first ones; see `introductions.ts`. */
+/** The proposed initial voters of a new cluster; see `introductions.ts`. */
 export interface Founding {
   readonly members: readonly Member[];
   /** True once all these members have durably committed to this list, which founds the cluster. */
@@ -51,14 +51,14 @@ export interface Founding {
 }
 
 /**
- * The identity of a voter. It is part of the hard state, so that identity and log are lost together
- * (invariants K5, L6).
+ * The identity of a voter. It is stored with the Raft term and vote, so a node that loses its Raft
+ * state also loses its identity, and cannot vote twice under it (invariants K5, L6).
  */
 export interface VoterIdentity {
   readonly directoryId: Uuid;
   /** `rejoins` means that the voter lost its previous log. It then founds no cluster, but waits to be added. */
   readonly origin: 'new' | 'rejoins';
-  /** The id of the cluster founding that this voter's log descends from, or empty if it is unknown. */
+  /** An id chosen when the quorum was created, to detect logs of unrelated quorums. Empty if unknown. */
   readonly history: string;
   readonly founding: Founding | undefined;
 }

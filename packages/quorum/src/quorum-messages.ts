@@ -30,7 +30,7 @@ export class MalformedMessage extends Error {
   override readonly name = 'MalformedMessage';
 }
 
-/** The position in the list is the number on the wire. */
+/** The kinds of Raft entries. A kind is encoded as its index in this list. */
 export const ENTRY_KINDS: readonly EntryKind[] = ['data', 'configuration', 'leaderStart'];
 
 export type WireBody = Exclude<RaftMessageBody, { readonly case: undefined }>;
@@ -113,7 +113,7 @@ function appendReplyToWire(reply: AppendReply): RaftAppendResponse {
   return { rejected: true, index, hintIndex, hintTerm };
 }
 
-/** Throws MalformedMessage. */
+/** Decodes the sender, receiver and term of a Raft message. Throws MalformedMessage if they are invalid. */
 export function envelopeFromWire(wire: RaftMessage): Envelope {
   return checked(() => ({
     from: { id: brokerId(wire.from), directoryId: directoryIdOf(wire.fromDirectoryId) },
@@ -122,7 +122,7 @@ export function envelopeFromWire(wire: RaftMessage): Envelope {
   }));
 }
 
-/** Throws MalformedMessage. Does not accept pieces of snapshots. */
+/** Decodes any Raft message except a snapshot chunk. Throws MalformedMessage if it is invalid. */
 export function messageFromWire(wire: RaftMessage): Message {
   const envelope = envelopeFromWire(wire);
   return { ...envelope, body: checked(() => bodyFromWire(wire.body)) };

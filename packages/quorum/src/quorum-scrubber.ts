@@ -1,11 +1,11 @@
 /**
- * Checks the files of a running voter, which nothing else reads before the next start. The voter
- * has their content in memory, so it repairs them alone, and its votes stay correct meanwhile:
+ * Checks the Raft files in the background, because damage would otherwise go unnoticed until a
+ * restart. A running voter has their content in memory, so it repairs them without its peers:
  *
  *     hard state, durable mark, snapshot    written again
  *     a segment of the log                  sealed; deleted when a new snapshot covers it
  *
- * After a crash before that, the start finds the damage (`voter-directory.ts`).
+ * If the node crashes before the repair, the damage is handled at startup (`voter-directory.ts`).
  */
 import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
@@ -16,9 +16,9 @@ import type { QuorumScrubOptions } from './quorum-types.ts';
 import type { Snapshots } from './snapshots.ts';
 
 const PIECE_BYTES = 128 * 1024;
-/** How often to check whether a snapshot can cover the damaged segments. */
+/** Damaged Raft log segments are deleted once a snapshot includes their entries. This is the polling interval. */
 const COVER_CHECK_MS = 100;
-/** Limits of the pause between passes. Timers cannot wait for much longer. */
+/** Bounds for the pause between two checks of the Raft files. The upper bound avoids a timer overflow. */
 const INTERVAL_MIN_MS = 250;
 const INTERVAL_MAX_MS = 2 ** 30;
 const OFF: QuorumScrubOptions = { intervalMs: 0, bytesPerSecond: Infinity };

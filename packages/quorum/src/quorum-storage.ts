@@ -67,13 +67,13 @@ export interface QuorumStorageDeps {
 }
 
 export interface QuorumStorageOptions extends StateOwner {
-  /** Without a trailing slash; created if it does not exist. */
+  /** The directory of the Raft files, without a trailing slash. It is created if it does not exist. */
   readonly directory: string;
   /** The identity of a voter that has no files yet. */
   readonly newIdentity: () => VoterIdentity;
-  /** The first members, for clusters of an old version, which did not store them. */
+  /** The voters from the configuration. Used if the files are from an old release that did not store them. */
   readonly configured: readonly Member[];
-  /** Called before a term or vote is written. */
+  /** Called before a Raft term or vote is written to disk. */
   readonly beforePromise?: () => void;
   /** Opens the log with whatever is readable, even if durable entries are missing. Default: false. */
   readonly acceptLoss?: boolean;
@@ -159,8 +159,8 @@ export class QuorumStorage {
   }
 
   /**
-   * Reads hard state, mark and snapshot, and writes the damaged ones again. Returns their names.
-   * Rejects with a DiskError.
+   * Checks the `quorum-state`, `durable-mark` and snapshot files, and rewrites damaged ones from
+   * memory. Returns the names of the rewritten files. Rejects with a DiskError if the disk fails.
    */
   async repairFiles(): Promise<string[]> {
     const deps = this.#deps;
@@ -226,7 +226,7 @@ export class QuorumStorage {
     try {
       await this.#durable.noteFailure();
     } catch (error) {
-      // Without the failure flag, the next start can detect lost entries only by the mark's index.
+      // Only log this. After a restart, `durable-mark` still reveals if synced entries are missing.
       const facts = { directory: this.#options.directory, why: messageOf(error) };
       this.#deps.logger.error(
         'could not record in failed-logs that the metadata log has failed',
@@ -253,7 +253,7 @@ export class QuorumStorage {
     await this.#mark(this.#log.logEndOffset - 1);
   }
 
-  /** Writes are sequential; each takes the newest identity and hard state. */
+  /** Queues a write of the `quorum-state` file, with the values that are current when the write begins. */
   #writeState(): Promise<void> {
     const { directory } = this.#options;
     const run = (): Promise<void> =>
@@ -282,7 +282,7 @@ export class QuorumStorage {
     this.#log.truncateFullyAndStartAt(offsetOf(snapshot.index + 1));
   }
 
-  /** Moves the durable mark to `index`: after a sync up to there, or before a truncation to there. */
+  /** Records that the log is durable up to `index`. Call it after an fsync, and before a truncation. */
   async #mark(index: number): Promise<void> {
     const { mark } = this.#durable;
     const term = this.#termAt(index);
@@ -312,7 +312,8 @@ export class QuorumStorage {
   /** Removes the segments that a durable snapshot up to `index` covers completely. */
   trim(index: LogIndex): void {
     if (this.#log.state !== 'online' || index + 1 > this.#log.logEndOffset) return;
-    // The next start reads the first segment from its beginning, so a scrub must do so too.
+    // Keep the log start at a segment boundary. The background check for damage begins at the log
+    // start, and must cover all that a restart reads, which is the whole first segment.
     const first = this.#log.segments.findLast(({ baseOffset }) => baseOffset <= index + 1);
     if (first !== undefined) this.#log.deleteRecordsBefore(first.baseOffset);
     this.#log.applyRetention(this.#deps.clock.wallMs(), this.#log.logEndOffset);
@@ -325,7 +326,7 @@ export class QuorumStorage {
   }
 }
 
-/** Refuses data that the next start could not read. */
+/** Asserts that a validation found no problem. Storing invalid data would make the next restart fail. */
 const assertValid = (problem: string | undefined): void =>
   assert(problem === undefined, 'only readable data is stored', { problem });
 
@@ -365,12 +366,13 @@ async function openStorage(
     if (!acceptLoss) checkEnd(last, found.hardState, directory);
     const hardState = acceptLoss ? lowered(found.hardState, last) : found.hardState;
     const identity = found.isOld ? ofOldCluster(found, options) : found.identity;
-    // The mark moves to the log's end, past entries that a killed process wrote but did not sync.
+    // Update `durable-mark` if it does not name the last entry, as after a crash during a write.
     const isCurrent = mark !== undefined && mark.index === last.index && mark.term === last.term;
     const durable = isCurrent
       ? DurableMark.reopen(deps, directory, mark)
       : DurableMark.make(deps, directory, { ...NO_MARK, ...idOf(last) });
-    // The mark is written first: it must not name an entry that the log does not have.
+    // Empty the log only after updating `durable-mark`. In the other order, a crash in between
+    // would leave that file naming a removed entry, which looks like data loss.
     if (isReplaced) log.truncateFullyAndStartAt(offsetOf(last.index + 1));
     if (found.isOld || acceptLoss) {
       writeStateNow(deps, { owner: options, directory }, identity, hardState);
@@ -395,7 +397,7 @@ function checkBeginning(first: Offset, snapshot: Snapshot | undefined, directory
   throw damaged(directory, what);
 }
 
-/** Throws if the log on the disk does not contain the entry that the mark names. */
+/** Throws if the Raft log has lost synced entries. `mark` names the last entry known to have been synced. */
 function checkMark(
   mark: Mark,
   inLog: readonly Entry[],
@@ -432,7 +434,7 @@ const lowered = ({ term, vote, commit }: HardState, last: EntryId): HardState =>
   commit: logIndex(Math.min(commit, last.index)),
 });
 
-/** Clusters of the old version were founded from the configuration alone, without directory ids. */
+/** Upgrades a voter identity from the old file format, by taking the initial members from the configuration. */
 function ofOldCluster(
   { identity, hardState }: FoundState,
   options: QuorumStorageOptions,
@@ -491,7 +493,7 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
       deps,
     );
   } catch (error) {
-    // `quorum-state` has shown that the directory is ours, so a log of another topic means damage.
+    // The directory is known to belong to this node, so a wrong topic id (`foreign`) is damage too.
     if (error instanceof LogError && (error.kind === 'corrupt' || error.kind === 'foreign')) {
       throw damaged(directory, withoutAdvice(error), error);
     }

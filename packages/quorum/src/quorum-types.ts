@@ -29,9 +29,7 @@ export interface QuorumLeadership {
   readonly leaderId: BrokerId | undefined;
 }
 
-/**
- * The ports, and the callbacks of the state machine. They may call the quorum; they must not throw.
- */
+/** The driver's I/O interfaces and state machine callbacks. Callbacks may call the driver, but must not throw. */
 export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Ports, 'hmacSha256'> {
   /** Applies entries, in order and without gaps. They must be applied when it returns. */
   readonly onCommitted: (entries: readonly AppliedEntry[]) => void;
@@ -39,23 +37,26 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
   readonly restoreSnapshot: (bytes: Uint8Array, index: LogIndex) => void;
   /** Encodes the state as it is at the time of the call. A large state may take several event loop turns. */
   readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
-  /** Whether the state machine has got entries after `index` from another node. Default: never. */
+  /**
+   * Whether the state machine is already past `index`, because it has fetched entries directly from
+   * another node instead of waiting for the local log. Default: never.
+   */
   readonly isAheadOf?: (index: LogIndex) => boolean;
-  /** Called at each message from a voter, with the age of the running write, or 0 if there is none. */
+  /** Reports for how long the current disk write has been running (0 if none). Called for each Raft message. */
   readonly onWriting?: (forMs: number) => void;
   readonly onLeadership: (leadership: QuorumLeadership) => void;
   /** The quorum has stopped because of a disk error or a bug. The process should exit. */
   readonly onFailure?: (error: unknown) => void;
-  /** The node's own record of the voters. Default: only the configured voters and the log's members are known. */
+  /** Voter addresses that the node stores outside the Raft log and its configuration. Default: none. */
   readonly known?: VoterAddresses;
-  /** Whether all nodes understand observers and `Intents`. Default: they do not. */
+  /** Whether all nodes run a release that supports permanent non-voting members. Default: false. */
   readonly hasObservers?: () => boolean;
 }
 
 export interface RaftDriverOptions {
   readonly nodeId: BrokerId;
   readonly clusterId: string;
-  /** The id of the data directory; a new voter uses it as its own. */
+  /** The id of the data directory. Together with the node id, it identifies a new voter. */
   readonly directoryId: Uuid;
   /** The data directory; the quorum uses `quorum` in it. */
   readonly directory: string;
@@ -68,14 +69,13 @@ export interface RaftDriverOptions {
   /** The ids of the node's starts on this data directory, oldest first, up to the current one. Default: unknown. */
   readonly incarnations?: readonly string[];
   /**
-   * An operator has decided that this voter founds the cluster alone, or continues alone with its
-   * log: the others are gone for good, or have no data. Ignored if another voter answers that it
-   * has a log. Default: false.
+   * Makes this node the only voter, keeping any log that it has. Operators set it when the other
+   * voters are lost for good. Ignored if another voter replies that it has a log. Default: false.
    */
   readonly forceNewCluster?: boolean;
   /**
-   * The data directory has partitions, so the node has been part of a cluster. Without the files of
-   * its voter, it has lost them, and does not found a new one. Default: false.
+   * Whether the data directory has partition logs, which proves that a cluster exists. If the Raft
+   * files are missing, the node then rejoins that cluster instead of creating one. Default: false.
    */
   readonly hasPartitions?: boolean;
   /**
@@ -83,7 +83,7 @@ export interface RaftDriverOptions {
    * Default: 500.
    */
   readonly electionTimeoutMs?: number;
-  /** Default: 100; at most a third of the election timeout is used. */
+  /** The interval of the leader's heartbeats, capped at a third of the election timeout. Default: 100. */
   readonly heartbeatIntervalMs?: number;
   /** A snapshot is taken after this many entries. Default: 10,000. */
   readonly snapshotEntries?: number;
@@ -105,7 +105,7 @@ export interface QuorumScrubOptions {
 export interface QuorumStatus {
   readonly nodeId: BrokerId;
   readonly role: RoleName | 'stopped';
-  /** As last reported by `onLeadership`. */
+  /** Whether this node leads the quorum, as last passed to the `onLeadership` callback. */
   readonly isLeader: boolean;
   readonly term: Term;
   readonly leaderId: BrokerId | undefined;
@@ -114,7 +114,7 @@ export interface QuorumStatus {
   readonly appliedIndex: LogIndex;
   readonly lastIndex: LogIndex;
   readonly configuration: Configuration;
-  /** `configuration` is not committed yet. */
+  /** Whether the latest change of the quorum's members is still uncommitted. */
   readonly isChangePending: boolean;
   /** Empty unless this node leads. */
   readonly peers: readonly QuorumPeer[];
@@ -125,7 +125,7 @@ export interface QuorumPeer extends PeerStatus {
   readonly silentForMs: number;
 }
 
-/** Builds the error for files restored from an old backup. `later` is a run of this node that `peer` has seen. */
+/** Builds the error with which a node stops when `peer` detects that it was restored from an old backup. */
 export function olderCopy(
   { directory, incarnations }: RaftDriverOptions,
   peer: BrokerId,
@@ -144,7 +144,7 @@ export function olderCopy(
 
 const DEFAULT_ELECTION_MS = 500;
 const DEFAULT_HEARTBEAT_MS = 100;
-/** The bytes of entries that are sent or applied at a time. That is about the changes of 6,000 partitions. */
+/** The most bytes of Raft entries to send or apply at a time: enough to change about 6,000 partitions. */
 export const SLICE_BYTES: number = 256 * 2 ** 10;
 
 /** Options for the Raft core; the rest keeps its defaults. */
@@ -161,15 +161,15 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
 }
 
 /**
- * Returns the multiplier for the election timeout on a stalling node. `factor` is reduced if the
- * configured timeout is already long, because one split vote could otherwise cost minutes.
+ * Returns by how much an overloaded node multiplies its election timeout. The wanted `factor` is
+ * reduced if the configured timeout is above the default, or a split vote could cost minutes.
  */
 export function timeoutFactorFor(options: RaftDriverOptions, factor: number): number {
   const share = DEFAULT_ELECTION_MS / (options.electionTimeoutMs ?? DEFAULT_ELECTION_MS);
   return Math.max(1, factor * Math.min(1, share));
 }
 
-/** The members with the addresses in use. Until the cluster is founded: the configured voters. */
+/** Returns the members and their current addresses. Before the cluster exists, returns the configured voters. */
 export function shownMembers(
   known: Configuration | undefined,
   { voters }: RaftDriverOptions,

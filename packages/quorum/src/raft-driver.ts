@@ -53,7 +53,7 @@ const DISK_STALL_MS = 1500;
 /** How long after the core's timeout a leadership transfer is reported as failed. */
 const TRANSFER_GRACE_MS = 100;
 const NO_DATA = new Uint8Array(0);
-/** How long a starting voter waits for its peers, which may report that its directory is an older copy. */
+/** How long a starting voter waits for its peers to check that it was not restored from an old backup. */
 const GREETING_MS = 300;
 
 type State = 'new' | 'running' | 'stopped';
@@ -105,8 +105,8 @@ export class RaftDriver {
     this.#raft = raftOptions(options);
     this.#book = new AddressBook(options, deps.known);
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
-    // Without a leader, contact all voters again: they may have removed this node and must re-add
-    // it.
+    // If this node sees no leader, it may have been removed from the quorum. So it repeats its
+    // handshake with all voters, which makes the leader add it again.
     this.#watch = new LeaderWatch(deps.logger, () => this.#introductions.askAll());
     this.#growth = new TermGrowth(deps, (peer) => this.#introductions.ask(peer));
     this.#peers = new Peers(deps, {
@@ -117,7 +117,7 @@ export class RaftDriver {
         this.#with((core, nowMs) => core.peerUnreachable(id, { refused }, nowMs));
       },
       onRefused: (id) => this.#introductions.ask(id),
-      // The call is deferred, because the first piece is sent while a Ready is still being handled.
+      // Defer the call into the Raft core, because this can fire while its output is being handled.
       onSnapshotProgress: (id) => {
         deps.timers.soon(() => this.#with((core, nowMs) => core.snapshotProgressed(id, nowMs)));
       },
@@ -252,7 +252,7 @@ export class RaftDriver {
    */
   async propose(data: Uint8Array): Promise<LogIndex> {
     const core = this.#running();
-    // Entries stay in memory for long. A view would keep a whole block of Node's buffer pool alive.
+    // Copy `data`: the entry is long-lived, and could otherwise pin a block of Node's buffer pool.
     const result = core.propose([new Uint8Array(data)], this.#nowMs());
     if (!result.ok) throw this.#refusal(result.reason);
     const done = this.#calls.forProposal(result.lastIndex, result.term);
@@ -261,10 +261,10 @@ export class RaftDriver {
   }
 
   /**
-   * Resolves when everything committed before this call is applied here, and this node was still
-   * the leader after it (invariant K3). Rejects with NOT_CONTROLLER or THROTTLED. Calls that arrive
-   * before the core starts the next round of messages share it. With `canWait`, it waits for the next
-   * regular heartbeats instead of sending messages.
+   * A barrier for linearizable reads (invariant K3). Resolves once a majority has confirmed that
+   * this node still leads, and all entries committed before the call are applied. Concurrent calls
+   * share one confirmation. With `canWait`, it uses the next regular heartbeats instead of extra
+   * messages. Rejects with NOT_CONTROLLER or THROTTLED.
    */
   async readBarrier(canWait = false): Promise<void> {
     if (canWait) return this.#requestRead(true);
@@ -327,7 +327,7 @@ export class RaftDriver {
 
   status(): QuorumStatus {
     const status = this.#core?.status();
-    // `#reported` lags a change of term by one turn, so its leader may be that of an old term.
+    // `#reported` is updated asynchronously, so ignore its leader if it is from an older term.
     const leaderId = this.#reported?.term === status?.term ? this.#reported?.leaderId : undefined;
     const nowMs = this.#nowMs();
     return {
@@ -374,8 +374,8 @@ export class RaftDriver {
 
   #receive(message: Message): void {
     this.#peers.heard(message.from.id);
-    // Ignore a peer until it has confirmed that our data directory is not an old backup. A leader
-    // is exempt: its voters have confirmed that, and it must not keep its learners waiting.
+    // Ignore a peer until it has confirmed that this node was not restored from an old backup. A
+    // leader need not wait for that, because the majority that elected it has already confirmed it.
     if (this.#soft?.role !== 'leader' && !this.#introductions.isAcceptedBy(message.from.id)) return;
     this.#with((core, nowMs) => {
       this.#deps.onWriting?.(this.#writer?.stalledForMs() ?? 0);
@@ -385,7 +385,7 @@ export class RaftDriver {
     });
   }
 
-  /** A node has introduced itself; only the leader changes the members. */
+  /** Handles another node's handshake: stores its address and, on the leader, adds it to the quorum if needed. */
   #met(peer: Member): void {
     this.#book.introduced(peer);
     if (this.#soft?.role !== 'leader') return;
@@ -416,7 +416,7 @@ export class RaftDriver {
     });
   }
 
-  /** Carries out everything that the core requests. A long backlog takes several turns, so that heartbeats pass. */
+  /** Sends, writes and applies the Raft core's pending output. Yields to the event loop during a long backlog. */
   #pump(): void {
     const core = this.#core;
     if (core === undefined || this.#pumping) return;
@@ -503,7 +503,7 @@ export class RaftDriver {
         running.tick(nowMs);
         this.#checkDisk(running, nowMs);
         if (this.#soft?.role === 'leader') this.#upkeep?.tick(running.status(), nowMs);
-        // Without members, `Introductions` reports what this voter is waiting for.
+        // Do not warn of a missing leader before this node has joined a cluster.
         if (running.configuration.voters.length === 0) return;
         this.#watch.tick(
           nowMs,
@@ -529,10 +529,7 @@ export class RaftDriver {
 
   // ------------------------------------------------------------------------------------------- leadership
 
-  /**
-   * The first leader writes the members to the log, and only counts as leader when they are
-   * committed.
-   */
+  /** Makes a new cluster's leader write the member list to the log. It acts as leader once that is committed. */
   #commitMembers(core: RaftNode): void {
     if (this.#membersAreCommitted || this.#soft?.role !== 'leader') return;
     const { leadsForSure, changePending, configurationIndex } = core.status();
@@ -558,7 +555,7 @@ export class RaftDriver {
     this.#watch.observe(soft, this.#nowMs());
   }
 
-  /** Calls `onLeadership` after a change. A leader counts as one only once its own first entry is applied. */
+  /** Calls `onLeadership` after a change. This node counts as leader only once an entry of its term is applied. */
   #report(): void {
     const soft = this.#soft;
     if (soft === undefined) return;

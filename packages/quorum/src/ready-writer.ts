@@ -1,7 +1,7 @@
 /**
- * Writes Readies to the disk, asynchronously and in order: all that arrive during a write go into
- * the next one. A Ready with nothing to write is done as soon as its predecessors are. Retries if
- * the disk is full; after any other failure it accepts nothing more (invariant L3).
+ * Writes the Raft core's output (`Ready` objects) to disk, asynchronously and in order. Those that
+ * arrive during a write are batched into the next write. Retries if the disk is full; after any
+ * other failure it accepts nothing more (invariant L3).
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
@@ -38,7 +38,7 @@ export class ReadyWriter {
     this.#events = events;
   }
 
-  /** May call `onDurable` before it returns. */
+  /** Queues the Raft core's output for writing. If there is nothing to write, `onDurable` may run at once. */
   add(ready: Ready): void {
     if (this.#stopped) return;
     if (this.#writingSinceMs === undefined && !needsWrite(ready)) {
@@ -81,7 +81,7 @@ export class ReadyWriter {
   }
 
   #durable(ready: Ready): void {
-    // `onDurable` may add Readies: they must wait in the queue.
+    // Appear busy during the callback. If it calls `add`, that must not overtake earlier writes.
     this.#writingSinceMs = this.#deps.clock.monotonicMs();
     this.#events.onDurable(ready);
     this.#writingSinceMs = undefined;

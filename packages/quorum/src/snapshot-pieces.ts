@@ -38,14 +38,14 @@ export function* piecesOf(clusterId: string, message: SnapshotMessage): Generato
   }
 }
 
-/** Assembles the pieces that arrive on one stream. */
+/** Reassembles a Raft snapshot from the chunks that arrive on one stream. */
 export class SnapshotAssembler {
   #pieces: Uint8Array[] = [];
   #received = 0;
   #totalBytes = 0;
   #index = -1;
 
-  /** Returns the complete message after the last piece; throws MalformedMessage. */
+  /** Adds a chunk, and returns the whole snapshot after the last one. Throws MalformedMessage for a bad chunk. */
   take(wire: RaftMessage, piece: RaftSnapshotRequest): Message | undefined {
     const { offset, totalBytes, data, lastIndex } = piece;
     if (offset === 0) this.#begin(lastIndex, totalBytes);
@@ -57,8 +57,8 @@ export class SnapshotAssembler {
     if (lastIndex !== this.#index || totalBytes !== this.#totalBytes || !fits) {
       throw new MalformedMessage(`piece ${offset} of snapshot ${lastIndex} does not continue it`);
     }
-    // Copied, so that a piece does not keep its receive buffer alive. Memory is only used for bytes
-    // that have arrived, whatever `totalBytes` claims.
+    // Copy the chunk, so that its receive buffer can be freed. Do not allocate the whole snapshot
+    // up front, because the sender's `totalBytes` cannot be trusted.
     this.#pieces.push(data.slice());
     this.#received += data.length;
     if (this.#received < totalBytes) return undefined;

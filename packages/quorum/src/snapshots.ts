@@ -26,7 +26,7 @@ export interface SnapshotsOptions {
 }
 
 const DEFAULT_ENTRIES = 10_000;
-/** The lowest default of `snapshotBytes`, which bounds replay at a start. A failover adds 40 bytes per partition. */
+/** By default, the log must grow by at least this many bytes before its size triggers a snapshot. */
 const DEFAULT_BYTES_MIN = 2 * 2 ** 20;
 
 export class Snapshots {
@@ -36,7 +36,7 @@ export class Snapshots {
   #bytes = 0;
   #defaultBytes = DEFAULT_BYTES_MIN;
   #saving: Promise<void> | undefined;
-  /** The index of the newest snapshot from the leader. */
+  /** The last log index in the newest snapshot that was received from the leader. */
   #installedIndex = 0;
   #appliedIndex: LogIndex | undefined;
   #stopped = false;
@@ -58,7 +58,7 @@ export class Snapshots {
     this.#createSnapshot(last.index);
   }
 
-  /** Takes a snapshot now, if it would include the entry at `index` and none is being saved. */
+  /** Takes a snapshot now, provided that the entry at `index` is applied and no snapshot is being saved. */
   cover(index: number): void {
     const applied = this.#appliedIndex;
     if (applied === undefined || applied < index) return;
@@ -98,7 +98,7 @@ export class Snapshots {
     const { index, term } = metadata;
     try {
       const data = taken instanceof Uint8Array ? taken : await taken;
-      // A snapshot from the leader may have arrived meanwhile.
+      // Discard this snapshot if a newer one has arrived from the leader while it was encoded.
       if (this.#stopped || core.snapshotMetadata(index) === undefined) return;
       this.#defaultBytes = Math.max(DEFAULT_BYTES_MIN, data.length);
       const snapshot = { ...metadata, data };

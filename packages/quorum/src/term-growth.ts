@@ -17,7 +17,10 @@ import { TERM_MAX } from '@relevo/raft/limits';
 const BUDGET_MAX = 10_000;
 const BUDGET_PER_MS = 0.01;
 const LINE_EVERY_MS = 60_000;
-/** Log only after this many refusals in a row: a genuine voter is confirmed before that. */
+/**
+ * Messages with an implausibly high term are logged only after this many in a row were refused. A
+ * real voter confirms its term sooner, and then its messages are accepted.
+ */
 const UNCONFIRMED_MAX = 3;
 const TERMS_LEFT_MIN = 2 ** 28;
 
@@ -28,15 +31,15 @@ export class TermGrowth {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #ask: (peer: BrokerId) => void;
-  /** The last term that each peer has confirmed. */
+  /** The Raft term that each peer reported when this node last called it. Terms up to it are trusted. */
   readonly #confirmed = new Map<BrokerId, number>();
   #budget = BUDGET_MAX;
   #asOfMs: number;
-  /** Refusals since a message was last accepted. */
+  /** How many messages were refused for an implausibly high term since a message last raised the local term. */
   #refused = 0;
   #lineDueMs = -Infinity;
 
-  /** `ask` must make the peer answer, and pass its term to `confirmed`. */
+  /** `ask` must request the peer's current Raft term, and pass the reply to the method `confirmed`. */
   constructor(
     deps: { readonly clock: Clock; readonly logger: Logger },
     ask: (peer: BrokerId) => void,
@@ -66,7 +69,7 @@ export class TermGrowth {
     this.#confirmed.set(peer, term);
   }
 
-  /** A message from `from` has raised our term. */
+  /** Charges an increase of the local Raft term to the rate limit, unless the peer `from` has confirmed it. */
   grown(before: Term, after: Term, from: BrokerId): void {
     if (after <= before) return;
     this.#refused = 0;

@@ -41,11 +41,11 @@ import { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
 
 const VOTER_FILE = 'quorum-voter';
-/** Two copies of the start counter, so that one flipped bit cannot make the log look like an old backup. */
+/** These files count the voter's restarts, to detect a restored backup. There are two, in case one is damaged. */
 const START_FILES = ['last-start', 'last-start.copy'] as const;
-/** The prefix of the line with the start number. */
+/** Prefix of the line that says how often the voter was started, as in `starts 12`. */
 const START = 'starts ';
-/** How many starts of the data directory `last-start` lists. */
+/** A node generates an id each time it starts. The file `last-start` keeps this many of the newest. */
 const INCARNATIONS_MAX = 200;
 const SET_ASIDE = `${QUORUM_DIRECTORY}.damaged`;
 
@@ -57,7 +57,7 @@ export interface VoterDirectoryOptions {
   /** The id of the data directory, which a new voter uses as its own. */
   readonly directoryId: Uuid;
   readonly newDirectoryId: () => Uuid;
-  /** The first members according to the configuration. */
+  /** The cluster's initial voters, from the node's configuration. */
   readonly configured: readonly Member[];
   /** As far as this node knows, no other node votes. */
   readonly isSole: boolean;
@@ -65,7 +65,7 @@ export interface VoterDirectoryOptions {
   readonly acceptLoss: boolean;
   /** The data directory has partitions, so the node has been part of a cluster. */
   readonly hasPartitions: boolean;
-  /** The id of the node's current start on this data directory. */
+  /** The id that was generated for the current run of the node's process. */
   readonly incarnation: string | undefined;
 }
 
@@ -82,7 +82,7 @@ export class VoterDirectory {
   readonly #options: VoterDirectoryOptions;
   readonly #deps: QuorumStorageDeps;
   #isNoted: boolean;
-  /** The number of this start of the voter. */
+  /** How many times this voter has been started, including the current run. */
   #start = 1;
   #incarnations: readonly string[] = [];
 
@@ -92,7 +92,7 @@ export class VoterDirectory {
     this.#isNoted = deps.disk.exists(this.#notePath);
   }
 
-  /** The ids of the node's starts that this voter has seen, oldest first, ending with the current one. */
+  /** One id for each time that the node was started with this Raft log, oldest first, including this run. */
   get incarnations(): readonly string[] {
     return this.#incarnations;
   }
@@ -111,13 +111,13 @@ export class VoterDirectory {
     }
   }
 
-  /** Like `open`, but rejects if the log is damaged or lost. */
+  /** Opens the voter's files. Rejects if its log is damaged or lost, instead of starting with an empty one. */
   async openIntact(): Promise<OpenedVoter> {
     this.#checkNotLost();
     return this.#open({ rejoins: false });
   }
 
-  /** The data directory shows that the node is a voter. */
+  /** Whether the data directory has Raft files, or a marker file which says that it once had. */
   get hasFiles(): boolean {
     return this.#isNoted || this.#deps.disk.exists(this.#directory);
   }
@@ -196,10 +196,7 @@ export class VoterDirectory {
     return `${root}/${name}`;
   }
 
-  /**
-   * Records that there is a voter, durable when it returns: from now on an empty directory means a
-   * lost log.
-   */
+  /** Durably writes a marker file that says this node is a voter, so that a loss of its Raft log is noticed. */
   note(): void {
     if (this.#isNoted) return;
     this.#noteStart();
@@ -207,8 +204,9 @@ export class VoterDirectory {
   }
 
   /**
-   * Records this start, first inside the quorum's directory, so that a crash in between does not
-   * make the directory look like an older copy. Throws a DiskError.
+   * Writes the restart counter, first inside the Raft directory and then to a file outside it. A
+   * lower counter inside means a restored backup, so the other order would cause a false alarm
+   * after a crash. Throws a DiskError.
    */
   #noteStart(): void {
     const { disk } = this.#deps;
@@ -220,7 +218,7 @@ export class VoterDirectory {
     replaceFileNow(disk, this.#notePath, encodeCheckpoint([text, start]));
   }
 
-  /** Deletes damaged directories: the node is a member again, so they are not needed any more. */
+  /** Deletes the damaged Raft directories that were renamed earlier. Call it once the node has rejoined. */
   removeSetAside(): void {
     const { disk, logger } = this.#deps;
     const { root } = this.#options;
@@ -255,7 +253,7 @@ export class VoterDirectory {
       -INCARNATIONS_MAX,
     );
     try {
-      // A new voter has no vote or entry to lose yet. Its first start is recorded later, by `note`.
+      // Update the restart counter. A new voter skips this until it has Raft state to lose.
       if (this.#isNoted) this.#noteStart();
     } catch (error) {
       await opened.storage.close();
@@ -275,7 +273,7 @@ export class VoterDirectory {
     return START_FILES.map((name) => `${this.#directory}/${name}`);
   }
 
-  /** Reads the newest start that the `last-start` files record. */
+  /** Reads both copies of the `last-start` file, and returns the one with the higher restart counter. */
   #lastStart(): Start {
     return this.#startPaths
       .map((path) => readStart(this.#deps.disk, path))
@@ -288,7 +286,7 @@ export class VoterDirectory {
 }
 
 interface Start {
-  /** How often the voter has started. It is 0 if the file is missing, damaged, or from an older version. */
+  /** How many times the voter was started. It is 0 if the file is missing, damaged, or from an older version. */
   readonly number: number;
   readonly incarnations: readonly string[];
 }

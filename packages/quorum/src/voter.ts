@@ -1,7 +1,4 @@
-/**
- * This node as a voter: its identity, what it tells the other voters at the start, and what it
- * promises them.
- */
+/** This node's identity as a Raft voter, and its part in creating or joining a cluster. */
 import { brokerId, logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Term, Uuid } from '@relevo/base/ids';
 import type { Logger, Random } from '@relevo/base/ports';
@@ -81,9 +78,9 @@ export interface VoterEvents {
   readonly onFounded: (members: Configuration) => void;
   /** Called when a voter has introduced itself, unless its log belongs to a different quorum. */
   readonly onMet: (peer: Member) => void;
-  /** Called when a peer remembers a later start of this node than our log does: the log is an older copy. */
+  /** Called when a peer has detected that this node's Raft log was restored from an old backup. */
   readonly onOlderCopy: (peer: BrokerId, laterIncarnation: string) => void;
-  /** The peer itself has confirmed its term. */
+  /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
   readonly onTerm: (peer: BrokerId, term: number) => void;
 }
 
@@ -108,12 +105,12 @@ export class Voter implements IntroducedVoter {
     return this.#stored;
   }
 
-  /** Attaches the running Raft core. From now on, the voter answers from it instead of from the stored state. */
+  /** Attaches the running Raft core. From now on, the term and members are read from it, not from storage. */
   runs(core: RaftNode): void {
     this.#core = core;
   }
 
-  /** The members that all have agreed on; empty until then. */
+  /** The cluster's initial voters. Empty until all of them have agreed on that list. */
   firstMembers(): Configuration {
     const { founding } = this.#deps.storage.identity;
     return makeConfiguration(founding?.agreed === true ? founding.members : []);
@@ -152,12 +149,13 @@ export class Voter implements IntroducedVoter {
     if (founding !== undefined && sameMembers(founding.members, members)) return true;
     if (founding?.agreed === true) return false;
     storage.changeIdentity({ founding: { members, agreed: false } });
-    // A sole founder makes no promise to other nodes, so it need not store the members yet.
+    // Store the member list before telling other voters that it is accepted. A single-node cluster
+    // has nobody to tell, and skips the write.
     if (members.length > 1) {
       directory.note();
       await storage.writeIdentity();
     }
-    // Check again: during the write, this voter may have voted or committed to other members.
+    // Check again: during the write, this node may have voted or accepted a different member list.
     const bound = storage.identity.founding;
     return this.condition() === 'new' && bound !== undefined && sameMembers(bound.members, members);
   }
@@ -180,7 +178,7 @@ export class Voter implements IntroducedVoter {
     const ours = this.history();
     if (condition === 'started' && history !== '' && history !== ours) {
       if (ours === '' && this.condition() !== 'started') {
-        // This voter joins the cluster of the peer.
+        // This node belongs to no quorum yet, so it adopts the id (`history`) of the peer's quorum.
         storage.changeIdentity({ history });
       } else if (ours !== '') {
         const name = `${peer.id}/${peer.directoryId}`;
@@ -208,10 +206,7 @@ export class Voter implements IntroducedVoter {
     this.#events.onOlderCopy(peer, laterIncarnation);
   }
 
-  /**
-   * Continues alone with the existing log, because an operator has asked for it. The others rejoin
-   * as learners with new ids.
-   */
+  /** Implements `--force-new-cluster`: makes this node the only voter, keeping its log. */
   async continueAlone(address: string, history: Uuid): Promise<void> {
     const { storage, directory, logger } = this.#deps;
     const members = [{ ...this.key, address }];
@@ -228,8 +223,8 @@ export class Voter implements IntroducedVoter {
     storage.changeIdentity({ history });
     const { hardState, entries, snapshot } = this.#stored;
     const last = entries.at(-1) ?? snapshot;
-    // If the term is near its maximum, fall back to the term of the last entry. That is safe,
-    // because votes in later terms concern only voters that are now being removed.
+    // If the term is about to overflow, go back to the term of the last log entry. Reusing terms is
+    // safe here, because all other voters that saw them are being removed from the quorum.
     const base = areNearlyUsedUp(hardState.term) ? (last?.term ?? 0) : hardState.term;
     const term = toTerm(base + 1);
     const entry: Entry = {

@@ -31,12 +31,12 @@ export const leadershipLost = (what: string): ApiError =>
 export class WaitingCalls {
   /** The proposals that wait to be applied, in the order of their log indexes. */
   #proposals: ProposalWaiter[] = [];
-  /** The reads that wait for leadership to be confirmed, by their context number. */
+  /** The reads that wait for a majority to confirm this leader, by the id that was passed to the Raft core. */
   readonly #reads = new Map<number, ReadWaiter>();
   /** The reads whose leadership check has passed, and that wait for entries to be applied. */
   #confirmedReads: Waiter[] = [];
 
-  /** Resolves when the entry at `index` is applied, if it still has that term. */
+  /** Resolves when the proposed entry is applied. Rejects if an entry of another term takes its index. */
   forProposal(index: LogIndex, term: Term): Promise<LogIndex> {
     return new Promise((resolve, reject) => {
       this.#proposals.push({ index, term, resolve, reject });

@@ -211,7 +211,7 @@ export class Appends {
       const batch = encodeMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
       checkKind(header, options, image());
-      // A marker has no sequence, so only its producer id can be refused here.
+      // Called only to validate the producer id: a transaction marker has no sequence number.
       this.#producers.decide(partition, header);
       const { log } = partition;
       const { guards, replica } = roleOf(partition);
@@ -234,10 +234,9 @@ export class Appends {
   }
 
   /**
-   * Acknowledges a transaction marker without writing it, for a producer with no open transaction
-   * here. A frozen (read-only) log must not grow, but producers keep aborting the transactions that
-   * it refuses. Nothing is replicated, so this leader must be sure that no other replica has
-   * records of the transaction.
+   * Acknowledges a transaction marker without writing it, if the producer has no open transaction
+   * here. A frozen (read-only) topic needs this: producers abort when their writes are refused, but
+   * its log must not grow. Throws if another replica might have records of the transaction.
    */
   #omitMarker(partition: Partition, deadlineMs: number, done: Done): void {
     const { lease } = this.#deps;
@@ -246,7 +245,8 @@ export class Appends {
       void lease.untilCertain();
       throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(partition.name));
     }
-    // The marker that has ended the transaction may not be committed yet.
+    // Answer only once the whole log is committed: an earlier marker of this transaction may not
+    // be.
     const place = { baseOffset: partition.log.logEndOffset, leaderEpoch: role.replica.leaderEpoch };
     const waiting = { ...place, logAppendTimeMs: -1, repeatedTimestampMs: undefined, done };
     role.waitingForAll.add(place.baseOffset, deadlineMs, waiting);
@@ -309,8 +309,8 @@ export class Appends {
       );
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
-      // The leader may have re-encoded the batch and made it larger. The extra bytes do not count
-      // against the size limit, as long as all brokers accept that size.
+      // The batch has passed the topic's size limit, but re-encoding may have enlarged it since.
+      // Allow the new size, up to the largest batch that brokers of older releases accept.
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
@@ -340,7 +340,10 @@ export class Appends {
     }
   }
 
-  /** A leader that is cut off never hears of its successor, so it must give up its waiting appends by itself. */
+  /**
+   * Fails the waiting acks=all appends once this broker's lease from the controller has expired.
+   * The broker may be cut off from the network, and then never learns that another one leads.
+   */
   #reviewLease(partition: Partition, nowMs: number): void {
     const { lease, extendedLeases } = this.#deps;
     const role = partition.leader;
@@ -374,9 +377,9 @@ export class Appends {
   }
 
   /**
-   * Whether this broker may accept acks=all appends under a lease that its followers or its own
-   * stalls have extended. Always false if the topic allows unclean elections, because a replica
-   * outside the ISR could have become leader unnoticed.
+   * Whether acks=all appends are allowed although the controller has not renewed this broker's
+   * lease. They are while followers confirm this leader, or in the grace period of an overloaded
+   * broker. Never with unclean elections, by which another replica could become leader unnoticed.
    */
   #hasExtendedLease(partition: Partition | undefined): boolean {
     const { lease, extendedLeases, image, settingsOf } = this.#deps;
@@ -463,8 +466,8 @@ export class Appends {
   }
 
   /**
-   * Throws if the pre-append check refuses the batch. The check is skipped for a duplicate, and a
-   * batch that is out of order gets the sequence error instead.
+   * Runs the caller's validation of a batch, and throws its error. Sequence numbers are checked
+   * first: a duplicate is not validated, and an out-of-order batch gets the sequence error.
    */
   #runPreAppendCheck(
     partition: Partition,
@@ -476,10 +479,9 @@ export class Appends {
     const { replica } = roleOf(partition);
     let refusal = log.producers.check(header) === undefined ? preAppendCheck() : undefined;
     if (refusal === undefined) return;
-    // After a final rejection, the producer resends the batch's valid records with new sequence
-    // numbers. If another replica has the batch from an earlier attempt and becomes leader, those
-    // records exist twice, which invariant I2 forbids. So return a retriable error for as long as
-    // another replica may have the batch.
+    // After a non-retriable error, the producer resends the batch's valid records under new
+    // sequence numbers. If another replica has an earlier attempt of the batch and becomes leader,
+    // they are duplicated (invariant I2). So return a retriable error while that is possible.
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (refusal.retriable)
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
@@ -553,7 +555,8 @@ export class Appends {
     if (error instanceof ApiError) return notWritten(error.code, error.message);
     if (error instanceof BatchError) {
       const message = `${name}: the batch was refused: ${error.message}`;
-      // Kafka's producers retry CORRUPT_MESSAGE, while the records behind the batch wait and expire.
+      // Give Kafka producers the non-retriable INVALID_RECORD for a malformed batch. They would
+      // retry CORRUPT_MESSAGE in vain, until their later batches had timed out too.
       const isMadeWrong = error.code === 'TRUNCATED' || error.code === 'BAD_COMPRESSED_DATA';
       const code = isMadeWrong && isKafkaClient(kind) ? 'INVALID_RECORD' : error.wireCode;
       return { ...notWritten(code, message), records: error.records };

@@ -20,7 +20,7 @@ type Batches = Uint8Array | undefined | Promise<Uint8Array | undefined>;
 
 export interface SkippedEmpty {
   readonly keepsLast: boolean;
-  /** Called for each read that has met empty batches. */
+  /** Called once per read from which batches without records were removed. */
   readonly onSkipped: () => void;
 }
 
@@ -41,7 +41,7 @@ export function withoutEmpty(batches: Batches, further: FurtherReads, reads = 1)
     return batches.then((bytes) => withoutEmpty(bytes, further, reads));
   }
   const runs: Uint8Array[] = [];
-  /** Where the last empty batch starts, and where it ends. */
+  /** The byte positions of the start and end of the last empty batch found so far. */
   let [emptyAt, runAt] = [0, 0];
   for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {
     if (recordCountAt(batches, at) > 0) continue;

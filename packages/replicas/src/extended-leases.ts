@@ -9,9 +9,9 @@
  *   - No replica, in sync or not, has told of a later epoch.
  *   - The topic allows no unclean elections.
  *
- * A confirmation is no promise: the follower may lead a moment later. So the extension covers only
- * what stays safe then, and the time limit just sends clients away from a replaced leader. Anything
- * else needs `confirm`.
+ * A follower may become leader right after it has confirmed. So an extended lease allows only what
+ * is safe even then: reads of committed records, and writes with acks=all. Other operations must
+ * ask the followers anew, with `confirm`.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { stretched } from '@relevo/base/local-health';
@@ -75,7 +75,7 @@ export class ExtendedLeases {
     return this.#wasUnconfirmed && !this.#deps.lease.isValidOrExtended();
   }
 
-  /** Whether this broker leads the partition, and its followers extend the lease for it now. */
+  /** Whether followers have recently confirmed this broker as leader, so it may serve without the controller. */
   covers(partition: Partition | undefined): boolean {
     const replica = partition && this.#leadership(partition);
     if (replica === undefined) return false;
@@ -99,7 +99,7 @@ export class ExtendedLeases {
     return (await Promise.all(calls)).every((confirmed) => confirmed.has(replica));
   }
 
-  /** Whether other brokers could take over partitions led here, and none has recently confirmed this leader. */
+  /** Whether no follower has recently confirmed this broker as its leader. False if no follower is electable. */
   #isUnconfirmed(): boolean {
     const oldestMs = this.#deps.clock.monotonicMs() - this.#timeoutMs();
     let isReplaceable = false;
@@ -127,7 +127,7 @@ export class ExtendedLeases {
     }
   }
 
-  /** Returns this broker's leadership of the partition, if followers may extend its lease. */
+  /** Returns the partition's leader state, if its followers may confirm this leader in the controller's place. */
   #leadership(partition: Partition): LeaderReplica | undefined {
     const replica = partition.leader?.replica;
     if (replica === undefined || this.#deps.lease.leftMs() === undefined) return undefined;
@@ -135,7 +135,7 @@ export class ExtendedLeases {
     return hasFollower && this.#isExtensible(partition) ? replica : undefined;
   }
 
-  /** Whether the topic exists, and has only clean elections. Followers check this in their own metadata too. */
+  /** Whether the partition's topic exists and has unclean leader election disabled. */
   #isExtensible({ topicId }: Partition): boolean {
     const { image, settingsOf } = this.#deps;
     const topic = image().topicsById.get(topicId);

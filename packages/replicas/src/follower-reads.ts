@@ -36,14 +36,13 @@ const REVIEW_INTERVAL_MS = 500;
  */
 const STORE_PAUSE_MS = 10_000;
 /**
- * How long a follower keeps serving clients after it has lost its leader, in network round trips.
- * This exceeds the delay that network latency adds to a failover (session timeout and election).
- * Kafka's clients would wait up to a minute if they were redirected to the unreachable leader. By
- * staying they miss little: while this follower is in the ISR, the leader cannot commit records
- * that the follower lacks.
+ * For how many network round trips a follower keeps serving fetches after losing its leader: more
+ * than a failover takes. If it redirected Kafka clients to the unreachable leader instead, they
+ * would hang there for up to a minute. Its data stays current meanwhile, because no records can be
+ * committed without it as long as it is in the ISR.
  */
 const FAILOVER_ROUND_TRIPS = 42;
-/** A failover is given two session timeouts, and this long for the election of a controller. */
+/** The time allowed for electing a new controller, when estimating how long a leader failover can take. */
 const ELECTION_WAIT_MS = 7000;
 
 interface FollowerReadsDeps extends DistanceDeps, LocalHealthDeps {
@@ -72,10 +71,10 @@ class FollowerState {
    */
   readableFrom: Offset | undefined;
   logStartOffset = -1;
-  /** Waiting fetches were last told this high watermark. */
+  /** The high watermark when the waiting fetches were last notified. */
   highWatermark = -1;
   storePausedUntilMs = -Infinity;
-  /** This is when the follower last could serve clients and had a stream to its leader. */
+  /** When the follower was last both connected to its leader and able to serve clients. */
   inTouchMs = -Infinity;
   /** Whether the follower could serve clients and was connected to its leader, when last checked. */
   isInTouch = false;
@@ -87,7 +86,7 @@ export class FollowerReads implements BackgroundWork {
   readonly #deps: FollowerReadsDeps;
   readonly #states = new WeakMap<FollowerRole, FollowerState>();
   readonly #changed = new Set<Partition>();
-  /** When the broker's lease was last seen valid. Used for idle followers, which are not checked one by one. */
+  /** When this broker's lease from the controller was last seen to be valid, on the monotonic clock. */
   #leaseSeenMs = -Infinity;
   #timer: TimerHandle | undefined;
 
@@ -174,11 +173,10 @@ export class FollowerReads implements BackgroundWork {
   }
 
   /**
-   * Whether a client that this follower cannot serve should wait here, because the leader may be
-   * silent and not replaced yet. A Kafka client that went there would learn of the next leader only
-   * after its own timeout, which is a minute in librdkafka. If the controller fell silent with the
-   * leader, the lease ends before the stream does. The wait is limited, because it may be this
-   * follower that is cut off. Overload stretches it, as it does the failover.
+   * Whether a client that this follower cannot serve should wait here instead of being redirected.
+   * That is so if the follower has just lost contact with the leader or the controller. The leader
+   * may then be dead, and a redirected client would hang until its timeout, a minute in librdkafka.
+   * The wait is limited to the duration of a failover, since this follower may be the one cut off.
    */
   keepsClient(partition: Partition, options: ReadOptions): boolean {
     const { clock, lease, sessionTimeoutMs } = this.#deps;
@@ -189,7 +187,7 @@ export class FollowerReads implements BackgroundWork {
     return waitedMs < 2 * stretched(this.#deps, sessionTimeoutMs) + ELECTION_WAIT_MS;
   }
 
-  /** Whether the client is in this follower's zone, and knows of no other leader epoch. */
+  /** Whether the client is in this follower's rack, and its leader epoch (if it sent one) is the follower's. */
   #isOwnClient({ follower }: Partition, { zone, leaderEpoch }: ReadOptions): boolean {
     const { image, localId } = this.#deps;
     if (zone === undefined || image().brokers.get(localId)?.rack !== zone.rack) return false;
@@ -214,9 +212,9 @@ export class FollowerReads implements BackgroundWork {
     const state = this.#stateOf(role);
     state.readableFrom = this.readableFrom(partition);
     state.logStartOffset = partition.logStartOffset;
-    // Report the lower of the durable local log start and the log start for clients. DeleteRecords
-    // waits for the reported offset, so it also waits until this broker stops serving the deleted
-    // records from the object store.
+    // A tiered log has two start offsets: on disk, and in the object store. Report the lower one to
+    // the leader, so that DeleteRecords completes only when this follower serves the deleted
+    // records from neither place.
     const logStartOffset = Math.min(savedStart, state.logStartOffset);
     return { logStartOffset, readableFrom: state.readableFrom };
   }
@@ -262,9 +260,9 @@ export class FollowerReads implements BackgroundWork {
     state.highWatermark = highWatermark;
     let bytes = 0;
     state.uncommitted.reach(highWatermark, (size) => (bytes += size));
-    // Notify the fetches that wait on this follower. If the high watermark has moved and `bytes` is
-    // 0, the size of the newly committed batches is unknown: they were appended before this replica
-    // began to follow, or they are only part of one message from the leader.
+    // Notify the waiting fetches. `followerChanged` makes them all check again. That is needed if
+    // this follower may no longer serve them, or if the size of the newly committed batches is
+    // unknown (`bytes` is 0).
     if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);
     else if (hasMoved) watchers.followerCommitted(partition, bytes);
   }

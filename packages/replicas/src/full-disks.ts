@@ -23,14 +23,14 @@ export function reviewDisks(
 ): boolean {
   const { replica, shortage } = role;
   role.shortage = undefined;
-  // The leader treats its own disk as full only after the disk has refused an append. If it
-  // resigned earlier, it would stay in sync, be elected again, and resign again.
+  // `hasFullDisk` is set only once an append has failed. A leader that resigned before that would
+  // still keep up as a follower, and so be elected and resign over and over.
   if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
   const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
   role.hasFullDisk &&= full.includes(localId);
   const haveRoom = replica.areEnough(replica.isr.filter((id) => !full.includes(id)));
-  // The in-sync set alone does not show that writes are stuck: a follower with a full disk is in
-  // sync for a moment whenever it retries, but nothing gets committed.
+  // Uncommitted records count as stuck writes too. The ISR size is not enough to go by, because a
+  // follower with a full disk briefly rejoins the ISR each time it retries.
   const isStuck = !replica.hasEnoughInSync || replica.highWatermark < replica.logEndOffset;
   const waitsForFollowers = isStuck && !haveRoom && full.some((id) => id !== localId);
   if (!role.hasFullDisk && !waitsForFollowers) return false;

@@ -21,7 +21,7 @@ export interface GroupCommitDeps {
   readonly synced: (tookMs: number) => void;
 }
 
-/** The members of `Partition` that its group commit uses. */
+/** The subset of `Partition` that is needed to fsync its log and report the result. */
 interface Owner {
   readonly isOpen: boolean;
   readonly log: PartitionLog;
@@ -75,8 +75,8 @@ export class GroupCommit {
       return;
     }
     const { isNew } = log;
-    // Only the sync of an up-to-date follower counts as client latency. On a leader, the sync is
-    // already part of the measured produce latency, and no client waits for a lagging follower.
+    // Whether to record this fsync's duration as client latency. Producers do not wait for a
+    // lagging follower, and a leader's fsync is already included in the measured produce latency.
     const isWaitedFor = partition.follower?.replica.hasCommitted === true;
     const startedMs = this.#deps.clock.monotonicMs();
     this.#startedMs = startedMs;

@@ -1,4 +1,4 @@
-/** One leadership of a partition: the appends that wait for an answer, and the followers' streams. */
+/** A partition leader's state for one leader epoch: unacknowledged appends, and the streams to its followers. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
@@ -66,7 +66,7 @@ export class LeaderRole {
   appendedBytes = 0;
   /** When this leader last asked to resign, as long as that request may still take effect. */
   resignedMs?: number | undefined;
-  /** Since when appends have waited while this leader had no lease of any kind. */
+  /** Since when acks=all appends have been waiting while this broker's lease (its right to lead) was expired. */
   leaselessSinceMs: number | undefined;
   readonly #partition: Owner;
   /** Sizes of appended batches that are not committed yet. */

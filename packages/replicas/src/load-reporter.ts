@@ -172,7 +172,7 @@ export class LoadReporter {
       page.set(topicId, entry);
       return entry;
     };
-    // Removed replicas are listed first, because a replica may have left and come back.
+    // List removals first: a replica that was removed and then re-created appears in both lists.
     for (const { topicId, number } of gone) entryOf(topicId).gone.push(number);
     for (const [{ topicId, number }, known] of changed) {
       const { bytes, writeBytesPerSecond } = known;

@@ -35,12 +35,15 @@ import { TurnPace } from './turn-pace.ts';
 /** A sync or read that takes longer than this counts as hanging, and another replica should lead. */
 const SYNC_HANGS_MS = 3_000;
 export const TICK_MS = 500;
-/** Limits the replicas checked per ms. After a failover all need checks, which could starve the recovery. */
+/** Rate limit for the periodic checks of replicas, so that thousands of them do not slow down a failover. */
 const VISITS_PER_MS = 25;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
-/** How often records move from the journal to their logs' own files. */
+/** How often records are moved from the write-ahead journal, which all logs share, to their segment files. */
 const FLUSH_INTERVAL_MS = 1_000;
-/** An idle log's records move from the shared journal to its own files within this many `replica.quiet.ms`. */
+/**
+ * An idle log's records are moved from the shared write-ahead journal to its segment files within
+ * this multiple of the setting `replica.quiet.ms`.
+ */
 const FLUSH_AFTER_QUIET_TIMES = 3;
 /** How often free disk space is checked when nothing is appended. */
 export const SPACE_CHECK_MS = 5_000;
@@ -57,7 +60,7 @@ const REBUILD_PAUSE_MAX_MS = 3_600_000;
 const RESIGNATION_MS = 5_000;
 /** While a single write takes longer than this, periodic work with blocking writes is put off. */
 const SLOW_WRITE_MS = 250;
-/** The longest that a slow disk postpones checkpoints and journal flushes. A hanging disk has no limit. */
+/** For how long checkpoints and journal flushes may be postponed while the disk is slow but still responds. */
 const PUT_OFF_MS_MAX = 30_000;
 
 export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
@@ -96,7 +99,7 @@ export class Maintenance implements BackgroundWork {
     { readonly pauseMs: number; readonly notBeforeMs: number }
   >();
   readonly #pace: TurnPace;
-  /** For each idle log that is verifying its files before reuse: its progress, and when that last changed. */
+  /** The progress of each running check of a log's files, and when it last advanced. Detects a hanging disk. */
   #checks = new Map<Partition, { readonly progress: number; readonly sinceMs: number }>();
   #timers: TimerHandle[] = [];
   #closed = false;
@@ -116,8 +119,8 @@ export class Maintenance implements BackgroundWork {
     const { quietMs, table } = this.#deps;
     const tickMs = (): number => Math.max(TICK_MS, table.active().size / VISITS_PER_MS);
     this.#every(tickMs, () => this.#tick());
-    // Idle replicas are suspended only after a checkpoint, so a short `quietMs` needs frequent
-    // ones.
+    // A replica is suspended after being idle for `quietMs`, but only once its high watermark is
+    // checkpointed. So write checkpoints more often if `quietMs` is short.
     this.#writeEvery(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
     this.#every(SPACE_CHECK_MS, () => {
       this.#deps.directory.space.check();
@@ -146,7 +149,7 @@ export class Maintenance implements BackgroundWork {
     return needsCheckpoint(partition) ? 0 : Infinity;
   }
 
-  /** Like `#every`, for work with blocking writes. Postpones it while an asynchronous test write is slow. */
+  /** Runs a task with blocking disk writes periodically. Skips runs while a test write shows a slow disk. */
   #writeEvery(intervalMs: number, run: () => void): void {
     const { clock, writeMs, diskHangs } = this.#deps;
     let ranMs = clock.monotonicMs();
@@ -233,9 +236,9 @@ export class Maintenance implements BackgroundWork {
   }
 
   /**
-   * If the disk hangs, resigns as leader of the idle logs that are verifying their files before
-   * reuse. They run no fsync, so the usual fsync timeout would miss them. The verifications share a
-   * queue, so one that hangs blocks the others too.
+   * A log that was idle checks its files before it is used again. If such checks are stuck on a
+   * hanging disk, this gives up the leadership of their partitions. The usual fsync timeout would
+   * not notice them, because they only read.
    */
   #reviewChecks(nowMs: number): void {
     const { table, image } = this.#deps;
@@ -353,7 +356,7 @@ const watermarksOf = (partitions: readonly Partition[]): Map<string, Offset> =>
 
 const isWorking = ({ isOpen, failure }: Partition): boolean => isOpen && failure === undefined;
 
-/** Also tests the recovery point: a truncated log may have grown back to its checkpointed high watermark. */
+/** Whether the high watermark has changed since the last checkpoint, or the recovery point lags behind it. */
 const needsCheckpoint = (each: Partition): boolean =>
   isWorking(each) &&
   (each.checkpointed !== each.highWatermark || each.log.recoveryPoint < each.highWatermark);

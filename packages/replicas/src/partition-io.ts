@@ -47,9 +47,8 @@ export interface LedPartition {
   readonly logStartOffset: Offset;
   /** The first offset on the disk. Records below it are only in the object store. */
   readonly localLogStartOffset: Offset;
-  /** Records below it are committed. */
   readonly highWatermark: Offset;
-  /** All transactions that begin below it have a committed marker. At most the high watermark. */
+  /** The offset up to which read_committed consumers may read. At most the high watermark. */
   readonly lastStableOffset: Offset;
   readonly logEndOffset: Offset;
   /**
@@ -104,9 +103,9 @@ export type Acks = -1 | 0 | 1;
 
 export interface AppendOptions {
   /**
-   * Who sends the batch. Only services of the brokers write to internal topics. They may append
-   * markers, and transactional batches without sequence numbers; the producer epochs of these are
-   * not checked.
+   * Who sends the batch: a client, or a component of the broker such as a coordinator (`service`).
+   * Only a service may write to internal topics, or append transaction markers and transactional
+   * batches without sequence numbers. The producer epoch of such a batch is not checked.
    */
   readonly origin: 'client' | 'service';
   readonly acks: Acks;
@@ -144,9 +143,8 @@ export type RecordSource = Pick<
 export type RecordCheck = (open: () => RecordSource) => Promise<PreAppendCheck | undefined>;
 
 /**
- * A last check of a batch, which returns an error to refuse it. It is called only if the batch
- * would be appended now. So the repeat of a stored batch succeeds, even if the rules have changed
- * since.
+ * Validates a batch right before its append, and returns an error to refuse it. It is not called
+ * for duplicates, so a retry of a stored batch succeeds even if the batch would now be invalid.
  */
 export type PreAppendCheck = () => ApiError | undefined;
 
@@ -157,16 +155,16 @@ export interface RecordError {
 }
 
 /**
- * Proves that no marker of the producer has arrived while its coordinator was asked (KIP-890). A
- * marker or a change of leadership voids it. It is compared by identity.
+ * A token, taken before a transaction is verified with its coordinator (KIP-890). It becomes
+ * invalid if the transaction ends or the leader changes before the append. Compared by identity.
  */
 export interface VerificationGuard {
   readonly kind: 'guard';
 }
 
 /**
- * The result of `PartitionIo.verify`. `ongoing`: the producer has an open transaction here at that
- * epoch, so its coordinator need not be asked.
+ * Says whether a transaction must be verified with its coordinator before an append (KIP-890).
+ * `ongoing` means no: the transaction is already open in this partition.
  */
 export type Verification = 'ongoing' | VerificationGuard | ReadRefusal;
 
@@ -205,8 +203,8 @@ export interface Appended {
 export interface AppendRefusal extends Refusal {
   readonly kind: 'refused';
   /**
-   * Whether the refused batch was written. `unknown`: it is in this log, but may be lost later.
-   * Send it again with the same sequence.
+   * Whether the batch was written despite the error. With `unknown`, it is in the leader's log but
+   * may never be committed, so the producer should retry with the same sequence number.
    */
   readonly written: 'no' | 'unknown';
   /**
@@ -276,7 +274,7 @@ export interface ReadRecords {
   /** The aborted transactions that overlap the batches, for a `BatchFilter`. Empty unless `upTo` is `stable`. */
   readonly aborted: readonly AbortedTransaction[];
   readonly logStartOffset: Offset;
-  /** The leader returns no batches, because the client is to read from this follower. */
+  /** The follower from which the client should fetch instead (KIP-392). If set, no batches are returned. */
   readonly readReplica?: BrokerId;
   /**
    * Set if the read returned no batches because they are still being loaded from the object store.
@@ -300,13 +298,13 @@ export interface ReadRefusal extends Refusal {
   readonly kind: 'refused';
   /** Set if the read failed in the object store, so another leader would not help. */
   readonly isOfStore?: true;
-  /** Set if a follower cannot serve now, and its leader may be about to be replaced. */
+  /** Set by a follower whose leader may be dead. The fetch should wait here instead of being redirected. */
   readonly awaitsFailover?: true;
 }
 
 export type ReadOutcome = ReadRecords | Diverging | ReadRefusal;
 
-/** A question about the log of a partition. */
+/** The common fields of offset and leader epoch lookups. */
 export interface LogQuery extends PartitionAddress {
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
@@ -411,8 +409,8 @@ export interface PartitionWatcher {
   /** This broker now leads the partition, under that epoch. */
   led?(partition: HeldPartition, leaderEpoch: LeaderEpoch): void;
   /**
-   * Called when the high watermark has advanced, making `bytes` more bytes readable. It covers
-   * read_committed too: the last stable offset never exposes records without such a call.
+   * Called when the high watermark has advanced by `bytes` bytes of batches. The last stable offset
+   * needs no callback of its own: read_committed consumers get new records only at these times too.
    */
   committed?(
     partition: HeldPartition,
@@ -430,10 +428,7 @@ export interface PartitionWatcher {
    * advances.
    */
   readonly followerCommitted?: PartitionWatcher['committed'];
-  /**
-   * Called when a follower on this broker may have stopped serving clients, or when an unknown
-   * number of bytes has become readable on it.
-   */
+  /** Called when fetches that wait on this follower must check again: it may have new data or stop serving. */
   followerChanged?(partition: HeldPartition): void;
 }
 
@@ -442,7 +437,7 @@ export interface PartitionWatcher {
  * make.
  */
 export interface MirroredLogs {
-  /** Appends whole batches that continue the log and have its leader epoch, without the checks for producers. */
+  /** Appends mirrored batches, without producer checks. Their offsets and leader epoch must already be set. */
   append(
     at: PartitionAddress,
     run: Uint8Array,
@@ -456,18 +451,21 @@ export interface PartitionIo {
   readonly mirrored: MirroredLogs;
 
   /**
-   * Whether this broker's lease is valid. If not, another broker may lead any of its partitions
-   * already, so nothing may be answered but under an extended lease (see `Lease`).
+   * Whether the controller has recently confirmed this broker. If not, its partitions may have new
+   * leaders, and it may serve them only in the exceptional cases that `Lease` describes.
    */
   hasLease(): boolean;
-  /** Whether the partition's followers extend the lease, for committed reads and acks=all. */
+  /**
+   * Whether followers have recently confirmed this broker as leader. It may then serve committed
+   * reads and acks=all writes even without contact with the controller.
+   */
   hasExtendedLease(at: PartitionAddress): boolean;
   /**
    * Whether this broker's lease has ended, and no follower confirms any of its leaderships. It has
    * probably been fenced without hearing of it, so its clients should try other brokers.
    */
   isIsolated(): boolean;
-  /** Resolves with true if the followers confirm that no other broker led the partition before this call. */
+  /** Asks the followers whether this broker is still the partition's leader. Resolves with true if so. */
   confirmLeadership(at: PartitionAddress): Promise<boolean>;
 
   /**
@@ -476,9 +474,9 @@ export interface PartitionIo {
    */
   knowsLatest(at: PartitionAddress): boolean;
 
-  /** Like `knowsLatest`, for a caller who checks afterwards that no other leader was elected. */
+  /** Whether this leader's high watermark is up to date. The caller must check that no newer leader exists. */
   knowsCommitted(at: PartitionAddress): boolean;
-  /** Keeps all high watermarks of this broker still, until the result is called or a timeout. */
+  /** Stops all high watermarks from advancing, until the returned function is called or a timeout expires. */
   holdWatermarks(onTimeout: () => void): () => void;
   /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */
   untilCertain(): Promise<void>;

@@ -1,4 +1,4 @@
-/** What the replicas of a broker need from their node. */
+/** The options and dependencies of `PartitionManager`, which runs a broker's replicas. */
 import type { Objects } from '@relevo/archive/objects';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -32,13 +32,13 @@ export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
    */
   readonly reportReplicas: (request: ReportReplicasRequest) => Promise<ReportReplicasResponse>;
   readonly image: () => ClusterImage;
-  /** The broker epoch since this start; undefined until the broker is registered. */
+  /** This broker's epoch; undefined until the running process has registered with the controller. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   /** Valid while the controller has answered a heartbeat within the session timeout. */
   readonly lease: Lease;
   /** Called with the duration of a successful sync of a log, which shows that the disk works. */
   readonly synced: (tookMs: number) => void;
-  /** Measures a write to the disk, off the event loop. Default: 0. */
+  /** Makes an asynchronous test write, and returns its duration. By default, the disk is assumed to be fast. */
   readonly writeMs?: () => Promise<number>;
   /** Whether the disk is too slow for this broker to be unfenced. Default: never. */
   readonly diskHangs?: () => boolean;
@@ -69,7 +69,7 @@ export interface PartitionManagerOptions {
   readonly strayDelayMs: number;
   readonly scrub: ScrubberOptions;
   readonly clean: CleanerOptions;
-  /** Default: no deadline for erasure. */
+  /** Options for erasing deleted records from the disk within a deadline. Default: no deadline. */
   readonly erase?: EraserOptions;
   readonly archive: ArchiveOptions;
   /** `metrics.topics.max`. */

@@ -1,6 +1,7 @@
 /**
- * The entrance to a broker's replicas. Services append and read through `PartitionIo`; the node
- * starts and stops the replicas, and asks for their status. `ReplicaParts` has what does the work.
+ * The facade for a broker's replicas. Services append and read through `PartitionIo`; the node
+ * starts and stops the replicas, and asks for their status. The work is delegated to
+ * `ReplicaParts`.
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';

@@ -1,4 +1,4 @@
-/** What the cluster's metadata says about one partition. It needs no log and no role. */
+/** Accessors for one partition's entries in the cluster metadata. */
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
@@ -15,13 +15,10 @@ export interface PartitionMetadataDeps {
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
 
-/** `Partition` extends this, so that each of a broker's many replicas needs no second object. */
+/** The base class of `Partition`. Inheritance saves one object per replica, of which a broker has many. */
 export class PartitionMetadata {
   readonly topicId: Uuid;
-  /**
-   * The topic's name. Like `isHidden` and `restoredAfterEpoch`, it is updated from the image; see
-   * `StoredTopic`.
-   */
+  /** The topic's current name. This and the next two fields are updated when the cluster metadata changes. */
   topic = '';
   isHidden = false;
   restoredAfterEpoch: number | undefined;
@@ -56,11 +53,11 @@ export class PartitionMetadata {
   get isMirrored(): boolean {
     return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
   }
-  /** The wall time until which a mirror or a restore keeps expired records. */
+  /** The wall time until which retention is paused after a restore. Infinity while the topic is mirrored. */
   get retentionPausedUntilMs(): number {
     return this.isMirrored ? Infinity : this.pointer.pausedUntilMs;
   }
-  /** Whether the topic's settings let uploaded records leave the disk. */
+  /** Whether the topic uses tiered storage, so that local segments may be deleted once they are uploaded. */
   get isTiered(): boolean {
     const image = this.#deps.image();
     const topic = image.storedTopics.get(this.topicId);

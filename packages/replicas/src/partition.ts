@@ -52,7 +52,7 @@ export interface PartitionEvents {
   followerSyncRefused(partition: Partition, error: LogError): void;
   /** Called on a follower when its replication state or its high watermark may have changed. */
   followerMoved(partition: Partition): void;
-  /** The role has changed: fetches and waiting subscriptions must check again. */
+  /** Called when the replica starts or stops leading or following, so that waiting requests are re-evaluated. */
   roleChanged(partition: Partition): void;
   /**
    * Called when this replica is barred from leading, so that this can be reported to the controller
@@ -66,7 +66,7 @@ export interface PartitionEvents {
   caughtUp(partition: Partition): void;
   /** A read has found damage. Returns true if the log stays online. */
   damaged(partition: Partition, damage: LogError): boolean;
-  /** The replica is offline: note that on disk, and tell the controller. */
+  /** Called when the replica has gone offline. The handler records that on disk, and tells the controller. */
   failed(partition: Partition): void;
   activityChanged(partition: Partition): void;
 }
@@ -161,7 +161,7 @@ export class Partition
     const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
     return all.filter(({ afterEpoch }) => afterEpoch > this.log.rewind.obeyedEpoch);
   }
-  /** Compaction, uploads and local retention stop here, because a mirror may still truncate to this offset. */
+  /** The lowest offset to which a mirror's failover may truncate this log. Cleanup and uploads stay below it. */
   get rewindFloor(): number {
     if (this.dueRewinds.length > 0) return 0;
     return rewindFloorOf(this.#deps.image(), this.topicId, this.number);
@@ -188,9 +188,7 @@ export class Partition
   get endOffset(): Offset {
     return this.log.logEndOffset;
   }
-  /**
-   * The epoch of the last record. A follower has no epochs without records, see `becomeFollower`.
-   */
+  /** The leader epoch of a follower's last record; -1 if its log is empty. */
   get lastEpoch(): LeaderEpoch {
     const { log } = this;
     return log.logEndOffset > log.localLogStartOffset ? log.latestEpoch : NO_LEADER_EPOCH;
@@ -206,7 +204,7 @@ export class Partition
 
   // ------------------------------------------------------------------------------- quiescence
 
-  /** Whether the periodic loops visit this replica; see `quiescence.ts`. */
+  /** False if the replica has been idle for so long that periodic background jobs skip it. */
   get isAwake(): boolean {
     return this.#activity !== 'quiet';
   }
@@ -215,7 +213,7 @@ export class Partition
     return this.#activity;
   }
 
-  /** Whether the replica is healthy, all its records are committed and stable, and nothing waits. */
+  /** Whether the replica is healthy and idle, with no uncommitted records, open transactions or pending work. */
   get isAtRest(): boolean {
     const log = this.#log;
     if (log?.state !== 'online' || log.damage !== undefined || !this.state.mayLead) return false;
@@ -288,7 +286,7 @@ export class Partition
     return situation !== undefined && this.state.reconciled(situation);
   }
 
-  /** What the controller must be told about this replica. */
+  /** Returns the change in this replica's health, such as going offline, to report to the controller, if any. */
   report(): Report | undefined {
     if (this.state.mayLead && this.placement?.offline.length === 0) return undefined;
     const situation = this.situation();
@@ -333,9 +331,9 @@ export class Partition
   }
 
   /**
-   * Handles a leader epoch in the log that the cluster never had. The CRC of a batch does not cover
-   * that field, so recovery cannot see the damage. Truncates the log if an operator has accepted
-   * the loss. Otherwise takes the replica offline, and returns false.
+   * Handles a batch whose leader epoch is impossibly high, and so must be corrupt. The CRC does not
+   * cover that field, so recovery has missed it. Truncates the log there if an operator has
+   * accepted the loss. Otherwise takes the replica offline, and returns false.
    */
   #removeDamagedEpoch({ epoch, startOffset }: EpochEntry, current: LeaderEpoch): boolean {
     const { log } = this;
@@ -444,9 +442,9 @@ export class Partition
   }
 
   /**
-   * Checks whether this leader is now sure that its log has all acknowledged records, and if so
-   * tells the followers. Call it when a follower's subscription was accepted, or the ISR or ELR has
-   * changed.
+   * A new leader compares its log with those of all ISR and ELR members, to be sure that it lacks
+   * no records. This tells the followers once that is done. Call it when a follower has subscribed,
+   * or the ISR or ELR has changed.
    */
   reviewPeers(): void {
     if (this.state.peersChanged()) this.#leader?.boundsMoved();
@@ -472,7 +470,7 @@ export class Partition
     return effect.kind;
   }
 
-  /** Takes over the high watermark of the `LeaderReplica`. Call it when that may have advanced. */
+  /** Call it when the leader's high watermark may have advanced. Completes the requests that waited for that. */
   watermarkMoved(role: LeaderRole | undefined = this.#leader): void {
     if (role === undefined) return;
     const { highWatermark } = role.replica;
@@ -490,10 +488,7 @@ export class Partition
 
   // -------------------------------------------------------------------------------- as follower
 
-  /**
-   * Call this after the `FollowerReplica` has changed. The partition takes over its high watermark
-   * and progress.
-   */
+  /** Updates the partition's high watermark and catch-up state. Call it after `role.replica` has changed. */
   followerMoved(role: FollowerRole): void {
     if (this.#follower !== role) return;
     this.wake();
@@ -523,10 +518,7 @@ export class Partition
     }
   }
 
-  /**
-   * Handles a sync of the log that failed because the disk is full. The sync will be retried, but
-   * the replica notes or reports the full disk now, so that nobody waits for the retry.
-   */
+  /** Handles an fsync that failed because the disk is full, so that the partition can go on without this disk. */
   syncRefused(error: LogError): void {
     if (this.#leader !== undefined) this.#leader.hasFullDisk = true;
     else if (this.#follower !== undefined) this.#deps.events.followerSyncRefused(this, error);
@@ -543,10 +535,7 @@ export class Partition
     leader?.end(error);
   }
 
-  /**
-   * Collects the facts that `ReplicaState` decides on. Returns undefined if the image does not have
-   * the partition any more.
-   */
+  /** Returns the partition's assignment, settings and catch-up progress. Undefined if it was deleted. */
   situation(): Situation | undefined {
     const image = this.#deps.image();
     const topic = image.storedTopics.get(this.topicId);

@@ -92,7 +92,7 @@ export class ProducerChecks {
     const shortage = log.producers.refusal(header);
     if (shortage !== undefined) {
       this.expectRetry(partition, leaderEpoch, header, kind);
-      // All of Kafka's clients retry this code, and conclude from it that nothing was written.
+      // Use NOT_ENOUGH_REPLICAS because all Kafka clients retry it, and know nothing was written.
       const code = isKafkaClient(kind) ? 'NOT_ENOUGH_REPLICAS' : 'THROTTLED';
       throw new ApiError(code, `${name}: ${shortage}`);
     }
@@ -124,12 +124,16 @@ export class ProducerChecks {
     this.#returning.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
   }
 
-  /** Refuses the clients from before the cluster's restore. Coordinators fence transactional ones. */
+  /**
+   * Throws if the producer id was issued before the cluster was restored from a backup.
+   * Transactional producers are skipped, because their coordinator fences them.
+   */
   #checkNotFenced(partition: Partition, header: BatchHeader, kind: ProducerKind): void {
     const image = this.#deps.image();
     const refusal = header.isTransactional ? undefined : restoreFence(image, header.producerId);
     if (refusal === undefined) return;
-    // Exempt formerly mirrored topics: their producers use ids that the source cluster has issued.
+    // Allow the id in formerly mirrored topics, where it may have been issued by the source
+    // cluster.
     const origin = image.topicsById.get(partition.topicId)?.history.origin;
     if (origin === 'mirror' || origin === 'restoredMirror') return;
     if (refusal.retriable && partition.leader !== undefined)
@@ -155,8 +159,8 @@ export class ProducerChecks {
 }
 
 function unissuedId(image: ClusterImage, { producerId }: BatchHeader): ApiError {
-  // An id beyond the allocations in this broker's metadata gets a retriable error, because another
-  // broker may have issued it a moment ago.
+  // If the producer id is higher than any that this broker knows of, its metadata may just be
+  // lagging. So return a retriable error.
   const isToCome = serialOf(producerId) >= image.nextProducerId;
   return new ApiError(
     isToCome ? 'LEADER_NOT_AVAILABLE' : 'UNKNOWN_PRODUCER_ID',

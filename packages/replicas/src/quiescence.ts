@@ -17,12 +17,12 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionTable } from './partition-table.ts';
 import type { Partition } from './partition.ts';
 
-/** Some deadlines come from timestamps, so all are computed again if the wall clock jumps this far. */
+/** If the wall clock jumps this far, idle replicas recompute when their retention and other work is due. */
 const CLOCK_JUMP_MS = 1000;
 /** The most replicas that one review tries to quiesce, because each may close files. */
 const ATTEMPTS_PER_REVIEW = 2000;
 
-/** A periodic loop over the replicas that are awake. */
+/** A periodic job, such as retention or compaction, that skips idle replicas until it has work for them. */
 export interface BackgroundWork {
   /**
    * The time until this background job has work for the replica, if it stays idle; 0 or less means
@@ -73,10 +73,7 @@ export class Quiescence {
     }
   }
 
-  /**
-   * Wakes the replicas whose deadlines may depend on what has changed in the metadata. The
-   * reconciler does so for changes of topics and partitions.
-   */
+  /** Wakes the idle replicas for which a metadata change, such as of broker settings, may make work due. */
   imageChanged(image: ClusterImage): void {
     const before = this.#image;
     this.#image = image;
@@ -122,7 +119,7 @@ export class Quiescence {
   }
 }
 
-/** A log that cannot be read stays awake, and the loop that meets the error reports it. */
+/** Returns the time until the job is due. It is 0 for an unreadable log, so that the job reports the error. */
 function dueInMsOf(work: BackgroundWork, partition: Partition): number {
   try {
     return work.dueInMs(partition);

@@ -59,7 +59,7 @@ import type { InSyncSets } from './replication/in-sync-sets.ts';
  * turns.
  */
 const TURN_MS = 10;
-/** A limit besides `TURN_MS`, which does not cover the asynchronous file checks that a partition may start. */
+/** The most partitions to reconcile per event-loop turn. A time limit alone would miss their asynchronous I/O. */
 const PARTITIONS_PER_TURN = 500;
 /** Delay before creating a log again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
@@ -99,7 +99,7 @@ interface Tally {
   following: number;
   idle: number;
   deleted: number;
-  /** Partition names; logged only if there are few. */
+  /** The names of the partitions whose role has changed. They are logged only if there are few. */
   names: string[];
 }
 
@@ -110,7 +110,7 @@ export class Reconciler {
   readonly #queue = new Map<string, Key>();
   /** Caches effective settings, keyed by a topic's config map. That map is replaced on each change. */
   #settings = new WeakMap<StoredTopic['config'], TopicSettings>();
-  /** The defaults that `#settings` were made with. */
+  /** The topic defaults as last seen. When they change, the cache of effective topic settings is cleared. */
   #defaults: TopicSettings;
   /** The logs of a topic share one configuration. */
   #logConfigs = new WeakMap<StoredTopic, Required<LogConfig>>();
@@ -120,7 +120,7 @@ export class Reconciler {
    * logged.
    */
   readonly #waitingForSpace = new Set<string>();
-  /** Replicas that are ineligible to lead, not logged yet. */
+  /** The names of replicas that must not lead because they may lack records, collected for one joint warning. */
   readonly #ineligible = new Set<string>();
   readonly #unplaced: UnplacedLogs;
   readonly #recoveries: Recoveries;
@@ -153,7 +153,7 @@ export class Reconciler {
   get recovering(): RecoveryProgress | undefined {
     return this.#recoveries.progress;
   }
-  /** Partitions that are not processed yet. */
+  /** The number of partitions whose metadata changes have yet to be applied to their local replicas. */
   get pending(): number {
     return this.#queue.size;
   }
@@ -195,7 +195,7 @@ export class Reconciler {
     for (const topic of reconfigured) this.#addAll(topic);
   }
 
-  /** A client needs the partition: if it is queued, handles it now. */
+  /** Applies a partition's queued metadata change now, and opens its log next, because a client is waiting. */
   prioritize(topicId: string, partition: number): void {
     if (this.#queue.size > 0) {
       const id = `${topicId}-${partition}`;
@@ -260,9 +260,8 @@ export class Reconciler {
   };
 
   /**
-   * Takes a replica out of service at once if the metadata orders its log truncated. Share groups
-   * and MQTT sessions resume on the same metadata change, and would read the records that are to be
-   * removed.
+   * Takes a replica out of service at once if a mirror has ordered its log to be truncated.
+   * Otherwise share groups and MQTT sessions could still read the records that are to be removed.
    */
   #idleIfRewound(topicId: Uuid, partition: number): void {
     const replica = this.#deps.table.find(topicId, partition);
@@ -380,8 +379,8 @@ export class Reconciler {
       this.#setForeignAside(partition);
       const isKnown = directory.isNoted(name, topicId);
       if (wanted.offline.includes(this.#deps.localId) && !isKnown) {
-        // The cluster metadata lists this replica as offline, but the data directory has no note of
-        // the failure: the failing disk has lost it. So mark the log as untrusted again.
+        // The controller lists this replica as offline, but no failure is recorded on disk,
+        // probably because that write failed too. Record it now, so that the log is not trusted.
         directory.distrust(name, topicId);
       }
       if (directory.found(name) === undefined) this.#opened(partition, directory.openLog(options));
@@ -460,9 +459,9 @@ export class Reconciler {
     const { directory, image } = this.#deps;
     const foreignId = directory.foreignId(partition.name, partition.topicId);
     if (foreignId === undefined) return;
-    // The directory names a different topic id. If it is known to have held this partition's
-    // records, it is no other topic's: its `partition.metadata` is damaged. Leave it in place, so
-    // that opening the log reports the damage.
+    // The directory's `partition.metadata` file has another topic id. If this broker is known to
+    // have stored the current topic's records there, that file must be corrupt. Leave the directory
+    // in place, so that opening the log reports the damage.
     if (directory.heldRecords(partition.name, partition.topicId)) return;
     if (image().storedTopics.has(foreignId)) return;
     const why = `it belongs to topic id ${foreignId}, which was deleted`;
@@ -517,7 +516,7 @@ export class Reconciler {
     }
   }
 
-  /** Verifies the files that an idle log has closed, before it may lead. Then reconciles the replica again. */
+  /** Checks that a long-idle log's files are still intact before its replica leads, then reconciles it again. */
   #checkFiles(partition: Partition): void {
     partition.becomeIdle();
     partition.log.make().then(
@@ -585,8 +584,7 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
   if (log.state !== 'online') return;
   if (config === log.config || sameFields<LogConfig>(config, log.config)) return;
   log.configure(config);
-  // Request a sync: if `flush.mode` has just changed to `sync`, the earlier appends are not durable
-  // yet, and must become so.
+  // Fsync the earlier appends, in case `flush.mode` has just changed to `sync`.
   partition.groupCommit.request();
 }
 

@@ -1,6 +1,7 @@
 /**
- * Compares a Kafka client's repeat with the stored batch, before the repeat is acknowledged. KafkaJS
- * and franz-go can give new records the sequence numbers of stored ones, which would lose them.
+ * Checks that a batch with already used sequence numbers (a "repeat") really is a duplicate of the
+ * stored batch. KafkaJS and franz-go can reuse sequence numbers for new records, which would be
+ * lost if they were acknowledged as duplicates.
  *
  *     a stored record has another key, value or header      refused
  *     the stored batch's transaction has ended              refused
@@ -28,7 +29,7 @@ import type { RemoteReads } from './archive/remote-reads.ts';
 import type { AppendOutcome, AppendRefusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
-/** How many stored batches may be in memory at once. */
+/** The most batches that are read from logs at a time, to be compared with producers' retries. */
 const READS_MAX = 8;
 /** How long to wait for a batch from the object store. Short, as it delays later responses to the client. */
 const STORE_WAIT_MS = 250;
@@ -47,9 +48,8 @@ export class RepeatChecks {
   readonly #deps: RepeatChecksDeps;
   readonly #reads = new Semaphore(READS_MAX);
   /**
-   * Runs one batch comparison at a time, outside the broker's decompression limit. Each needs two
-   * decompressed batches, so within that limit it could deadlock, holding one and waiting for the
-   * other.
+   * Compares one pair of batches at a time. The broker's shared limit on decompression is not used:
+   * comparisons could deadlock there, each holding a slot for one batch and waiting for a second.
    */
   readonly #comparisons = new Semaphore(1);
 
@@ -78,7 +78,7 @@ export class RepeatChecks {
     };
   }
 
-  /** Waits for the object store between the attempts, so that it never holds up local reads. */
+  /** Whether a retried batch differs from the stored original, which may have to come from the object store. */
   async #differs(partition: Partition, repeat: Uint8Array, original: Duplicate): Promise<boolean> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const result = await this.#reads.run(() => this.#compare(partition, repeat, original));
@@ -116,7 +116,7 @@ export class RepeatChecks {
     return new Uint8Array(sliceBatches(block.batches, offset, { maxBytes: 0 }));
   }
 
-  /** Pairs the records by their place in the batch, because compaction may have removed some. */
+  /** Whether a retried batch has other records than the stored one. Records removed by compaction are skipped. */
   async #recordsDiffer(stored: Uint8Array, repeat: Uint8Array): Promise<boolean> {
     const { codecs, timers } = this.#deps;
     const { baseOffset } = readBatchHeader(stored);
@@ -140,7 +140,7 @@ const reused = (what: string): AppendRefusal => ({
   written: 'no',
 });
 
-/** The error if a retried batch's original is unreadable. Clients retry a timeout, as its outcome is unknown. */
+/** The error if a retried batch cannot be compared with its original. It is a timeout, so that clients retry. */
 const unread = (what: string, error: unknown): AppendRefusal => ({
   kind: 'refused',
   code: 'REQUEST_TIMED_OUT',

@@ -282,10 +282,7 @@ export class ReplicaParts {
     this.#inSyncSets.brokersChanged(delta, image);
   }
 
-  /**
-   * Makes a hidden (deleted, but restorable) topic unavailable to clients at once. A restored topic
-   * comes back with its next leader epoch.
-   */
+  /** Makes a topic that was deleted, but can still be restored, unavailable to clients at once. */
   #hide(topic: StoredTopic | undefined): void {
     topic?.partitions.forEach((_, number) => {
       const partition = this.table.find(topic.id, number);

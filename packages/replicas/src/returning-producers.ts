@@ -8,15 +8,15 @@
  *       an earlier batch comes     ──> refused or appended       that one is the next
  *       7 comes again, a bit later ──> appended
  *
- * Clients repeat their oldest open batch first, and send later ones only when it is done.
+ * This works because clients retry their oldest unacknowledged batch before any later one.
  */
 import type { LeaderEpoch } from '@relevo/base/ids';
 import { isSequenceBefore } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 
 /**
- * How long a producer that the log has forgotten is refused, so that its earlier batches can
- * arrive. It is short because some clients give up after three retries, 100 ms apart.
+ * When a producer returns after its state has expired, its batches are refused for this long, so
+ * that any earlier batch still in flight arrives first. Some clients retry for only 300 ms.
  */
 const SETTLE_MS = 250;
 /** A producer's refused batch is forgotten after this time without another attempt. */
@@ -26,7 +26,7 @@ const FORGET_MS = 60_000;
  */
 const RETURNING_PRODUCERS_MAX = 10_000;
 
-/** The oldest unacknowledged batch of a producer, as far as this broker knows. */
+/** The batch with the lowest sequence number that was refused to a producer, and that it must send next. */
 interface Seen {
   readonly leaderEpoch: LeaderEpoch;
   readonly producerEpoch: number;
@@ -56,7 +56,7 @@ export class ReturningProducers {
     return true;
   }
 
-  /** Forgets that this batch was refused. A stale entry would block its producer after its state next expires. */
+  /** Call it when a batch is accepted. Removes any note that the producer must resend this batch first. */
   accepted(partition: string, header: BatchHeader): void {
     if (this.#seen.size === 0) return;
     const key = keyOf(partition, header);

@@ -23,7 +23,7 @@ interface RewindsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
 export class Rewinds {
   readonly #deps: RewindsDeps;
   readonly #running = new Set<Partition>();
-  /** Saves the lowered high watermarks and log starts, for many replicas at once. */
+  /** Checkpoints the high watermarks and log start offsets after truncations, in one write for many replicas. */
   readonly #checkpoint = new GroupCommit(() => {
     const open = [...this.#running].filter(({ isOpen }) => isOpen);
     return this.#deps.directory.checkpoint(
@@ -35,7 +35,10 @@ export class Rewinds {
     this.#deps = deps;
   }
 
-  /** Whether the replica may lead or follow. If a truncation is due first, starts it and then calls `review`. */
+  /**
+   * Whether the replica may lead or follow. If a mirror has ordered its log to be truncated, this
+   * returns false, starts the truncation, and calls `review` when that is done.
+   */
   isReady(partition: Partition, review: () => void): boolean {
     if (this.#running.has(partition)) return false;
     if (partition.dueRewinds.length === 0) return true;
@@ -51,8 +54,8 @@ export class Rewinds {
   async #rewind(partition: Partition): Promise<void> {
     const { clock, timers, logger } = this.#deps;
     const { log, name, dueRewinds } = partition;
-    // A record of a later epoch proves that a truncation was done, even if the file saying so is
-    // lost.
+    // Skip a truncation if the log has records from a leader epoch that began after it was ordered.
+    // It must have been applied already, even if the file that records this was lost.
     const open = dueRewinds.filter(({ afterEpoch }) => log.lastRecordEpoch <= afterEpoch);
     try {
       if (open.length > 0) {

@@ -1,9 +1,11 @@
 /**
- * Metrics of single topics, computed when they are scraped. Counting is an addition to plain numbers.
+ * Per-topic metrics. Traffic is counted in plain numbers, which are turned into metrics at a
+ * scrape.
  *
- * At most `topicsMax` topics have series of their own: the first ones of the cluster by name, so that all
- * brokers choose the same, also after a restart. The others are counted together, as topic "(other)". A
- * counter never falls: a topic that gets or loses its own series leaves behind what it had counted.
+ * At most `topicsMax` topics have series of their own: the first ones of the cluster by name, so
+ * that all brokers choose the same, also after a restart. The others are counted together, as topic
+ * "(other)". When a topic moves into or out of that group, its exported counts do not move with it,
+ * so that no counter ever decreases.
  */
 import type { Uuid } from '@relevo/base/ids';
 import type { Measured, Metrics } from '@relevo/base/ports';

@@ -23,8 +23,8 @@ export class TopicTraffic {
    */
   into: Traffic = new Traffic();
   /**
-   * Whether the current counters have been scraped under this topic's own label. If so, their
-   * values are not carried over when the topic is merged into "(other)".
+   * Whether these counts were already exported under the topic's name. If the topic later moves to
+   * the catch-all series "(other)", they are then not added to it, which would count them twice.
    */
   isExposed = false;
 
@@ -34,7 +34,7 @@ export class TopicTraffic {
     this.into.producedRecords += records;
   }
 
-  /** Whole batches are sent to a consumer. */
+  /** Counts the bytes and records of batches that are sent to a consumer. */
   fetched(batches: Uint8Array): void {
     let records = 0;
     for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {

@@ -42,8 +42,8 @@ export function checkKind(header: BatchHeader, options: AppendOptions, image: Cl
 }
 
 /**
- * Throws if a client's batch would begin a transaction without a valid verification guard. Call it
- * right before the append.
+ * Throws if a client's batch would open a transaction in this partition that its coordinator has
+ * not verified, or that has ended since (KIP-890). Call it right before the append.
  */
 export function checkGuard(
   { name, log }: Partition,
@@ -54,7 +54,7 @@ export function checkGuard(
   const { producerId, producerEpoch } = header;
   if (log.producers.isInTransaction(producerId, producerEpoch)) return;
   if (guards.isValid(producerId, producerEpoch, guard)) return;
-  // A repeated batch needs no guard, because it appends nothing.
+  // A duplicate batch is not appended, so its transaction need not be verified.
   if (!log.producers.isNew(header)) return;
   throw new ApiError(
     'INVALID_TXN_STATE',
@@ -93,8 +93,8 @@ function checkRange(name: string, value: number, min: number, max: number): void
 }
 
 /**
- * Throws if the producer's open transaction began before an unclean election. Its abort marker may
- * be lost, and with transaction.version 1 the producer's next transaction would then commit it.
+ * Throws if the producer's open transaction began before an unclean election, which may have lost
+ * an abort marker. With transaction.version 1, the next commit would then include aborted records.
  */
 export function checkContinuable(
   partition: Partition,

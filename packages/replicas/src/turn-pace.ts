@@ -10,7 +10,7 @@ export class TurnPace implements Pace {
   readonly #sliceMs: number;
   #turnedMs = 0;
 
-  /** `sliceMs`: computing time per event-loop turn. */
+  /** `sliceMs` is how long a computation may run before it yields to the event loop. */
   constructor(
     { clock, timers }: { readonly clock: Clock; readonly timers: Timers },
     sliceMs: number = SLICE_MS,

@@ -1,5 +1,6 @@
 /**
- * Keeps a late batch from opening a transaction that nobody will end (KIP-890):
+ * Keeps a late batch from opening a transaction that nobody will end (KIP-890). A guard is a token
+ * which proves that the transaction has not ended since its coordinator was asked about it:
  *
  *     take a guard ──> the coordinator confirms the transaction ──> append, if the guard is valid
  *                          a marker in between voids the guard
@@ -44,14 +45,15 @@ export class VerificationGuards {
     return current !== undefined && current === guard && epoch <= current.epoch;
   }
 
-  /** Voids the producer's guard, because its transaction has begun or ended in the log. */
+  /** Invalidates the producer's verification guard (KIP-890), once its transaction has begun or ended here. */
   remove(producerId: number): void {
     this.#byProducer.delete(producerId);
   }
 
   /**
-   * Voids the producer's guard when a marker arrives. With `transaction.version` 2, a marker has
-   * the epoch of the next transaction, whose guard stays valid.
+   * Invalidates the producer's verification guard (KIP-890) when a marker ends its transaction.
+   * With `transaction.version` 2, markers carry the bumped epoch. A guard with that epoch already
+   * belongs to the next transaction, and stays valid.
    */
   markerArrived({ producerId, producerEpoch, transactionVersion }: TransactionMarker): void {
     const epoch = this.#byProducer.get(producerId)?.epoch ?? -1;

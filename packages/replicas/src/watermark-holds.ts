@@ -24,7 +24,7 @@ export class WatermarkHolds {
     return this.#timeouts.size > 0;
   }
 
-  /** Returns the function that ends this hold. High watermarks advance when no hold is left. */
+  /** Pauses all high watermarks, and returns a release function. They advance once all callers have released. */
   hold(onTimeout: () => void): () => void {
     const release = (): void => {
       if (!this.#timeouts.delete(timeout)) return;

@@ -28,9 +28,7 @@ const OUTDATED_WINDOWS = 3;
  * much that reacting to each would keep reassignments throttled to their minimum rate.
  */
 const RECENT_WINDOWS = 3;
-/**
- * How long the bytes of a replica copy count as still in flight, and so as slowing clients down.
- */
+/** For how long after reassignment traffic the measured client latency is assumed to be affected by it. */
 const DRAIN_MS = 200;
 /** If no client wait was observed for this long, the broker counts as having no clients. */
 const IDLE_MS = 1000;

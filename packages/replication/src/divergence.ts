@@ -66,10 +66,9 @@ export function judgePosition(
 }
 
 /**
- * Compares a follower's log end with the leader's log, like `judgePosition`, with one more rule. If
- * the leader has deleted all records of the follower's last epoch, it cannot rule out that the
- * follower holds uncommitted records, and the verdict is `outOfRange`. `hasCommitted` exempts a
- * follower that is in the ISR or is an eligible leader replica.
+ * Checks whether a follower's log is a prefix of the leader's. If the leader has already deleted
+ * all records of the follower's last epoch, the logs cannot be compared, and the result is
+ * `outOfRange`. That rule is skipped for members of the ISR or ELR (`hasCommitted`).
  */
 export function judgeFollower(
   leader: EpochHistory,
@@ -82,7 +81,7 @@ export function judgeFollower(
   return endOffset > leader.localLogStartOffset ? PREFIX : OUT_OF_RANGE;
 }
 
-/** Used by the follower: where to truncate after the leader's answer. */
+/** Returns the offset to which a follower truncates, given the diverging epoch that its leader has reported. */
 export function truncationPoint(follower: EpochHistory & StatedPosition, leader: EpochEnd): Offset {
   assert(leader.epoch <= follower.lastEpoch, 'the epoch in the leader’s answer is not above ours', {
     leader: leader.epoch,

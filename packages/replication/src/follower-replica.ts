@@ -131,7 +131,7 @@ export class FollowerReplica {
   #syncedEnd: Offset;
   #deadlineMs = Infinity;
   #refusals = 0;
-  /** This leader has, or will have, a marker for each transaction that is open in our log. */
+  /** Whether the leader is sure to send the marker of each transaction that is open in this follower's log. */
   #getsAllMarkers = false;
   /** The leader's high watermark and log end, from its answer to the last subscription. */
   #answer: { readonly highWatermark: Offset; readonly logEndOffset: Offset } | undefined;
@@ -159,10 +159,7 @@ export class FollowerReplica {
     if (answer === undefined || this.#syncedEnd < answer.highWatermark) return 'lacking';
     return this.#syncedEnd < answer.logEndOffset ? 'copying' : 'caughtUp';
   }
-  /**
-   * Whether this follower has synced all that its leader is known to have committed, as an in-sync
-   * replica has.
-   */
+  /** Whether this follower has fsynced all records up to the last high watermark that its leader has sent. */
   get hasCommitted(): boolean {
     return this.hasAnswer && this.#syncedEnd >= this.#leaderHighWatermark;
   }
@@ -171,9 +168,8 @@ export class FollowerReplica {
     return this.#isLeaderConfirmed && this.progress === 'caughtUp';
   }
   /**
-   * The time at which the stream to the leader broke, provided that this follower had caught up
-   * with a verified leader and had all committed records. -Infinity otherwise, or if the leader has
-   * sent a message since.
+   * When this follower lost its connection to the leader. -Infinity if it was not known to have all
+   * committed records at that time, or if it has heard from the leader since.
    */
   get lostLeaderMs(): number {
     return this.#lostLeaderMs;
@@ -284,7 +280,7 @@ export class FollowerReplica {
     return this.#prepare();
   }
 
-  /** Call this when `deadlineMs` has passed. */
+  /** Retries a subscription that the leader has refused or not answered. Call it when `deadlineMs` has passed. */
   deadline(nowMs: number): FollowerEffect {
     if (nowMs < this.#deadlineMs) return NONE;
     assert(

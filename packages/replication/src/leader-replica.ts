@@ -52,7 +52,7 @@ export interface BrokerView {
   readonly epoch: BrokerEpoch;
   /** Registered but not able to serve: fenced or shutting down. */
   readonly fenced: boolean;
-  /** Whether writes should not wait for this broker. Default: false. */
+  /** Whether the broker is marked as slow, so that it is kept out of the ISR where possible. Default: false. */
   readonly isDegraded?: boolean;
   /**
    * The last time at which one of the broker's replicas subscribed to this leader or synced its
@@ -139,9 +139,9 @@ export type IsrOutcome =
     }
   /** The controller has not applied the proposal, and will not. */
   | { readonly kind: 'refused' }
-  /** The controller refused the proposal, but may still apply an earlier copy of the request. */
+  /** The controller refused this ISR change, but an earlier, unanswered attempt may still be applied. */
   | { readonly kind: 'doubtful' }
-  /** No answer, or the partition epoch has changed: the next image will show the result. */
+  /** The request got no answer, or had a stale partition epoch. A metadata update will show the actual ISR. */
   | { readonly kind: 'unknown' };
 
 /** The `syncedEnd` of a follower that has not reported in this leader epoch yet. */
@@ -160,7 +160,7 @@ export const RESTART_GRACE_MS = 1_000;
  */
 const TAKING_UP_LAGS_MAX = 12;
 
-/** A degraded follower is left out of the ISR only if this many members remain, even with a lower min ISR. */
+/** A follower on a slow broker is dropped from the ISR only if at least this many replicas remain in it. */
 const COPIES_MIN = 2;
 
 interface Follower {
@@ -281,7 +281,7 @@ export class LeaderReplica {
   get hasEnoughInSync(): boolean {
     return this.areEnough(this.#isr) && this.#elr.length === 0;
   }
-  /** True if the other in-sync replicas are enough to acknowledge records without this one. */
+  /** Whether the ISR would still be large enough for acks=all writes without this leader. */
   get isDispensable(): boolean {
     return this.areEnough(this.#isr.filter((id) => id !== this.#options.localId));
   }
@@ -327,10 +327,7 @@ export class LeaderReplica {
     return this.peers.every((id) => this.followerEnd(id) !== undefined);
   }
 
-  /**
-   * Whether each in-sync follower has reported its position in this epoch. Unlike `hasHeardAll`,
-   * this ignores eligible leaders, which may be away for long.
-   */
+  /** Whether every follower in the ISR has reported its log end offset in this leader epoch. */
   get hasHeardInSync(): boolean {
     return this.#followers.every(({ inSync, syncedEnd }) => !inSync || syncedEnd !== NO_REPORT);
   }
@@ -501,7 +498,9 @@ export class LeaderReplica {
       const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
       if (!canSpare) continue;
       if (!inSync) joining.splice(joining.indexOf(brokerId), 1);
-      // A follower that has not reported yet may believe that it still leads (invariant P7).
+      // Shrink the ISR only once all its members have reported in this epoch. A silent one may be
+      // the old leader, and would serve a stale log end if records were committed without it
+      // (invariant P7).
       else if (this.hasHeardInSync) leaving.push(brokerId);
     }
   }

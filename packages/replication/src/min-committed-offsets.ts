@@ -4,8 +4,8 @@
  *
  *     unknown ──(all coordinators have reported)──> known ──(a report expires, or a coordinator has moved)──> unknown
  *
- * Groups only move forward, unless somebody resets them. So an old report is never too high, but it misses groups that
- * have begun since.
+ * Committed offsets only rise, unless they are reset. So an old report is safe for the groups that
+ * it covers. Reports still expire, because they miss groups that were created since.
  */
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 
@@ -18,7 +18,7 @@ export interface GroupMinOffset {
   readonly group: string;
 }
 
-/** What one broker says about the groups that it coordinates. */
+/** A broker's report of the lowest offset that the groups it coordinates have committed in one partition. */
 export interface MinOffsetReport {
   readonly brokerEpoch: BrokerEpoch;
   /** Rises with each report under this broker epoch. */

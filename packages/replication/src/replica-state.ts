@@ -61,9 +61,7 @@ type Completeness =
    * `untilMs`.
    */
   | Verifying
-  /**
-   * The log lost no acknowledged records before it was opened, so the replica has no restrictions.
-   */
+  /** The log is known to have lost no acknowledged records, so the replica may lead and serve as usual. */
   | { readonly kind: 'verified' }
   /**
    * Recovery has removed a partly written end of the log. A disk that loses sectors leaves the same
@@ -137,7 +135,7 @@ export type Leadership = Pick<
   'leaderEpoch' | 'isr' | 'peers' | 'hasHeardAll' | 'hasHeardInSync'
 >;
 
-/** What the current cluster image says about the partition, and how far this replica has got. */
+/** The partition's current cluster metadata, and how far this replica has caught up with its leader. */
 export interface Situation {
   readonly placement: Pick<PartitionState, 'replicas' | 'isr' | 'elr' | 'offline'> & {
     readonly leader: BrokerId;
@@ -168,8 +166,8 @@ export type SubscriptionEffect =
    */
   | { readonly kind: 'compare' }
   /**
-   * Refuse to replicate to the follower, so that it does not truncate its log. The follower cannot
-   * be elected, but may have records that this leader's log has lost.
+   * Refuse the follower for now, because following would truncate its longer log. It is in neither
+   * the ISR nor the ELR, but may still have acknowledged records that this leader has lost.
    */
   | { readonly kind: 'refuse' }
   /**
@@ -231,12 +229,12 @@ const USABLE: Condition = { kind: 'usable' };
 const COMPARE: SubscriptionEffect = { kind: 'compare' };
 
 const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
-  // Wait until the leader has answered this follower's request to replicate, because the leader's
-  // log may turn out to be damaged.
+  // The leader has not answered yet, and its log may turn out to be damaged. So this follower stays
+  // in the ISR or ELR for now.
   unanswered: 'waits',
   lacking: 'leaves',
-  // The follower has all committed records, so it stays in the ISR or ELR, in case the leader loses
-  // its disk.
+  // The follower lacks only uncommitted records. It stays in the ISR or ELR while it catches up, so
+  // that it could take over if the leader lost its disk.
   copying: 'waits',
   caughtUp: 'eligible',
 };
@@ -433,14 +431,14 @@ export class ReplicaState {
     const { leader, end } = state;
     if (!leader.peers.includes(follower)) {
       if (!this.#waitsForPeers(nowMs)) return COMPARE;
-      // This follower's longer log suggests that the leader has lost acknowledged records. So each
-      // time it subscribes, wait longer for the eligible leader replicas, which may have them. Do
-      // not extend the wait if both logs were closed cleanly, or unclean elections are allowed.
+      // The follower's log is longer, so this new leader may have lost acknowledged records. Wait
+      // longer for the eligible leader replicas, which may have them, unless both logs were shut
+      // down cleanly or unclean elections are allowed.
       if (!uncleanAllowed && !areBothClean) state.untilMs = nowMs + PEER_WAIT_MS;
       return { kind: 'refuse' };
     }
-    // The follower's extra records cannot be from this leader's epoch or a later one. If they claim
-    // to be, its log is damaged, and is no reason to resign.
+    // A follower cannot have records of this epoch or a later one that the leader lacks. If it
+    // reports such an epoch, its log is corrupt, so the leader does not resign in its favour.
     if (position.lastEpoch >= leader.leaderEpoch) return COMPARE;
     const untilMs = nowMs + this.#takeOverMs;
     this.#hadCleanEnd = false;

@@ -1,6 +1,7 @@
 /**
- * Compares a range of two logs that compact independently. Records at shared offsets must be equal. A record that only
- * one log has makes its key a suspect, until a later shared record of that key is committed. At the end of the range:
+ * Compares an offset range of two logs that are compacted independently. Records at the same offset
+ * must be equal. If only one log has a record, its key is tracked as a "suspect" until both logs
+ * have a later committed record with that key. At the end of the range:
  *
  *     only one log has                 that is no difference if the other log
  *     a suspect's last value           has replaced it after the range
@@ -86,8 +87,8 @@ class Pass {
   readonly #logs: Comparison;
   readonly #keyOf: KeyOf;
   /**
-   * The keys of records that only one log has, each with the last offset of such a record. In a
-   * second scan of the logs, which checks deleted keys again, the set of keys is fixed.
+   * The keys whose values may differ between the two logs, because only one log has some record
+   * with that key. Each key maps to the offset of the last such record.
    */
   readonly #suspects: Map<string, number>;
   readonly #isSecond: boolean;
@@ -176,9 +177,9 @@ class Pass {
     const key = this.#suspectAt(cursor);
     source.note(cursor, key);
     for (const one of copy.note(cursor, key) ?? (key === undefined ? [] : [key])) {
-      // Keep tracking a key that may differ between the logs while it is in an open transaction.
-      // The transaction may still commit an older record of the key, which must then be compared
-      // with the newer one.
+      // Stop tracking a key once both logs have the same latest record for it, unless an open
+      // transaction has written the key too. That transaction's record may be older, and must not
+      // be mistaken for the latest when it commits.
       if (
         copy.of(one).offset <= (this.#suspects.get(one) ?? -1) ||
         source.isOpen(one) ||
@@ -230,8 +231,8 @@ class Pass {
   }
 
   /**
-   * Checks whether compaction explains why one log lacks the `missing` records. It reads that log
-   * beyond the compared range, and returns undefined if each record was overwritten or aborted.
+   * Checks whether the log `side` may lack the `missing` records just because it was compacted.
+   * Returns undefined if so: each record was aborted, or is followed by a newer one with its key.
    */
   async #explain(side: Side, missing: Missing[]): Promise<Finding | undefined> {
     if (missing.length === 0) return undefined;

@@ -29,9 +29,8 @@ export class LastValues {
   }
 
   /**
-   * Updates the open transactions from the cursor's batch. If `key` is given, notes the cursor's
-   * record as that key's latest. For a commit marker, returns the keys that the transaction has
-   * committed.
+   * Records the cursor's record as the latest of `key`. A transactional record stays pending until
+   * its marker. If the cursor is at a commit marker, returns the keys that the transaction wrote.
    */
   note({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
     const open = this.#transactionOf(header);

@@ -24,13 +24,13 @@ import { SourceError } from '../source/source.ts';
 const TOPIC_RESOURCE = 2;
 const SET_OPERATION = 0;
 const POLL_MS = 50;
-/** Writes pause while the copy catches up, so a switch is refused if that takes longer. */
+/** A switchover blocks writes until the mirror has caught up. It is refused if that needs longer than this. */
 const CATCH_UP_MS = 3_000;
 /** How many schema syncs a record may have to wait for: the one that is already running, and the next. */
 const SCHEMA_ROUNDS = 2;
 const SETTLE_MS = 15_000;
 
-/** Finds what prevents a switch. With `isAll`, that includes selected topics that have no copy. */
+/** Dry run of a switchover to this cluster. With `isAll`, every topic that the mirror selects must exist here. */
 export async function planSwitch(
   deps: RunningMirrorDeps,
   mirror: RunningMirror,
@@ -93,8 +93,8 @@ export async function planSwitch(
     const behind = topics.filter(({ lag }) => lag > 0).map(({ name }) => name);
     const mayCatchUp = behind.length > 0 && blockers.length === 0;
     if (mayCatchUp && deps.clock.monotonicMs() < untilMs) continue;
-    // The lag may come from records that wait for the next schema sync, so wait for it and measure
-    // again. That delay is no reason to refuse: syncs are more frequent during the switchover.
+    // Records are mirrored only after their schemas, so the lag may be due to the pause between
+    // schema syncs. That pause is short in a real switchover, so await a sync and measure again.
     if (mayCatchUp && rounds-- > 0) {
       await mirror.schemas.next().catch((error: unknown) => blockers.push(problemOf(error)));
       untilMs = deps.clock.monotonicMs() + CATCH_UP_MS / SCHEMA_ROUNDS;
@@ -143,9 +143,9 @@ export async function freeze(
 }
 
 /**
- * Returns a function that makes frozen (read-only) source topics writable again. Even if its
- * request is delayed, it cannot undo a freeze made after `prepareThaw`. It rejects if the source
- * did not answer `prepareThaw`.
+ * Returns a function that makes the source's frozen (read-only) topics writable again. That
+ * function undoes only freezes made before `prepareThaw` was called, and rejects if the source was
+ * unreachable at that time.
  */
 export async function prepareThaw(
   link: () => Link,
@@ -179,8 +179,8 @@ async function changeFreeze(
     ? "the mirror's user needs the right AlterConfigs on it"
     : failed.errorMessage;
   const text = `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`;
-  // Only a failed dry run may be marked as retriable. The switchover may have been cancelled
-  // meanwhile, and retrying a real freeze would then block the source's writes again.
+  // Only the error of a dry run (`check`) may be retriable. A real request makes the source's
+  // topics read-only, and a retry could do that after the operator has cancelled the switchover.
   throw new SourceError(
     change === 'check' ? refusalText(errorCodeOf(failed.errorCode), text) : text,
   );

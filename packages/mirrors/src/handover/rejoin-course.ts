@@ -28,15 +28,15 @@ interface RejoiningTopic {
 export interface PartitionCourse extends OwnLog {
   /** The log is rewound to this offset; -1 leaves it as it is. */
   readonly rewindTo: number;
-  /** The first offset that is then copied from the source. */
+  /** The offset at which mirroring starts after the local log has been truncated. */
   readonly copyFrom: number;
-  /** Why the whole log must be copied again although its beginning matches the source. Otherwise undefined. */
+  /** Set if the local log must be emptied and mirrored from scratch: the reason, for the operator. */
   readonly whyWhole: string | undefined;
 }
 
 interface CourseDeps extends Pick<Ports, 'clock'> {
   readonly source: Source;
-  /** Lowers the wanted offsets to those that the replicas can go back to, as `rewindOffsets` does. */
+  /** Returns, per partition, the highest offset up to the wanted one to which the log can safely be truncated. */
   readonly reachable: (wanted: readonly number[]) => Promise<readonly number[]>;
 }
 
@@ -53,8 +53,8 @@ export async function courseOf(
   const offsets = await deps.reachable(wanted);
   return logs.map(({ partition, startOffset, endOffset }) => {
     const rewindTo = offsets[partition] ?? -1;
-    // Open transactions force a truncation only to the last stable offset. If that is above 0 and
-    // the log is still truncated to 0, the cause must be compaction.
+    // Work out why a log is truncated to 0, for the operator. Open transactions are the cause only
+    // if the last stable offset was 0 when the clusters diverged. Otherwise compaction is.
     const hasStablePart = (cut.stables[partition] ?? cut.ends[partition] ?? 0) > 0;
     const why = reasons[partition] ?? (hasStablePart ? WHY_WHOLE.compaction : undefined);
     const whyWhole = rewindTo === 0 && (cut.ends[partition] ?? 0) > 0 ? why : undefined;
@@ -63,7 +63,10 @@ export async function courseOf(
   });
 }
 
-/** Warns of partitions that must be copied from scratch, and of unmirrored records already deleted here. */
+/**
+ * Returns warnings for a topic that is to become a mirror: which partitions must be copied from
+ * scratch, and whether records that never reached the other cluster were already deleted here.
+ */
 export function warningsOf(name: string, cut: Cut, course: readonly PartitionCourse[]): string[] {
   const whole = course.filter(({ whyWhole }) => whyWhole !== undefined);
   const warnings = groupBy(whole, ({ whyWhole }) => whyWhole).flatMap(([why, all]) =>
@@ -88,7 +91,7 @@ export function warningsOf(name: string, cut: Cut, course: readonly PartitionCou
   return warnings;
 }
 
-/** Adds up the lengths of one range of offsets for each item. */
+/** Returns the total number of offsets in the items' ranges. */
 export const countOffsets = <Item>(
   items: readonly Item[],
   rangeOf: (item: Item, at: number) => readonly [start: number, end: number],
@@ -105,8 +108,9 @@ async function compareWithSource(
     return { starts: [], reasons: [] };
   const settings = topicSettings((await settingsOf(source, found))(name).config);
   const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
-  // Copy from scratch if the source may drop tombstones before they are fetched. Only half of
-  // `delete.retention.ms` may have passed, because catching up takes time too.
+  // If the source removed a tombstone before it was mirrored, the deleted key would live on here.
+  // So copy from scratch if the clusters diverged more than half of `delete.retention.ms` ago. The
+  // other half is a margin for catching up.
   if (isCompacted(settings) && clock.wallMs() - cut.timeMs > settings.deleteRetentionMs / 2)
     return { starts, reasons: logs.map(() => WHY_WHOLE.tombstones) };
   const expires = !isCompacted(settings) && settings.retentionMs >= 0;

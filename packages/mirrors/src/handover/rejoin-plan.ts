@@ -48,7 +48,8 @@ export async function planRejoin(
   const own = [...image.topicsById.values()].filter(
     ({ id, name, internal }) => !internal && link.selectsTopic(name) && !readOnlyTopic(image, id),
   );
-  // Treat formerly mirrored topics as never mirrored, so that `planDefinition` validates them too.
+  // `planDefinition` validates only topics that are new to the mirror. Hide the entries of promoted
+  // (formerly mirrored) topics from it, so that they count as new.
   const mirroredTopics = new Map(
     [...image.mirroredTopics].filter(([, { phase }]) => phase !== 'promoted'),
   );
@@ -105,7 +106,7 @@ export async function planRejoin(
   return { groups: usual.groups, topics, warnings, blockers, transitions };
 }
 
-/** Estimates what would be copied, backed up and lost if this topic became a mirror of the source now. */
+/** Dry run of turning a local topic into a mirror: estimates how much would be fetched and truncated. */
 async function forecast(
   deps: PlansDeps,
   { source }: Link,
@@ -121,7 +122,7 @@ async function forecast(
     })),
   );
   const warnings: string[] = [];
-  // Brokers of an older release cannot say how far a log must be truncated. Then only warn.
+  // Ask the brokers where the logs can be truncated. Older brokers cannot answer: warn and go on.
   const reachable = async (wanted: readonly number[]): Promise<readonly number[]> => {
     const offsets = await unlessRefused(rewindOffsets(deps, id, wanted, cut));
     if (offsets === undefined)
@@ -152,7 +153,7 @@ async function forecast(
   return { topics: [{ name, partitions: sourceEnds.length, lag }], warnings };
 }
 
-/** Returns the offsets at which `topic` diverges from `successor`, or a text on why it cannot mirror that. */
+/** Returns where a local topic diverges from its remote counterpart, or the reason why it cannot be a mirror. */
 function cutBetween(
   topic: LiveTopic,
   successor: DescribedTopic,
@@ -170,8 +171,8 @@ function cutBetween(
   if (topic.partitions.length > partitions)
     return `it has ${topic.partitions.length} partitions here: first add as many at the source`;
   let timeMs = timeline.ancestors.at(-1)?.id === own.id ? successor.promotedMs : -1;
-  // If this cluster is the one that failed over, as in a failover test, the logs diverged at the
-  // time of its failover point. That is no longer so if a restore has changed the offsets.
+  // If this cluster took the topic over in a failover, the logs diverged at the time that the
+  // failover rolled back to. `lastCut` has that time, and is still valid if its offsets match.
   if (
     own.ancestors.at(-1)?.id === timeline.id &&
     lastCut?.isConsistent === true &&

@@ -54,7 +54,7 @@ export class Rewinder {
   readonly #link: Link;
   readonly #deps: RewinderDeps;
   readonly #slots = new Semaphore(PARTITIONS_AT_ONCE);
-  /** Messages for the operator. They are kept across retries, because a finished step does not repeat them. */
+  /** Messages for the operator. They are kept across retries, since a retry may not produce them again. */
   readonly #notes = new Set<string>();
   #dueMs = 0;
 
@@ -63,7 +63,7 @@ export class Rewinder {
     this.#deps = deps;
   }
 
-  /** Call it regularly; it never rejects. */
+  /** Truncates the mirror's topics that are waiting for a truncation. Call it regularly; it never rejects. */
   async run(mirror: MirrorEntry): Promise<void> {
     const { clock } = this.#deps;
     if (clock.monotonicMs() < this.#dueMs) return;
@@ -172,7 +172,10 @@ export class Rewinder {
     return { ends: await rewindOffsets(this.#deps, topic.id, wanted), savedRecords };
   }
 
-  /** Backs up the records that will be truncated and fetched again. Returns the offsets to truncate to. */
+  /**
+   * Prepares a formerly writable topic to become a mirror. Returns the offsets to truncate its logs
+   * to, after backing up the records that will have to be fetched again from the source.
+   */
   async #prepareRejoin({ topic, cut }: Rewound, logs: readonly OwnLog[]): Promise<number[]> {
     const { id, name } = topic;
     const deps = {
@@ -196,8 +199,8 @@ export class Rewinder {
         );
     }
     const ends = course.map(({ rewindTo }) => rewindTo);
-    // The backup can take long, so check again that the source can still supply the truncated
-    // records.
+    // Backing up the records can take long, and the source's retention may have deleted some of
+    // them meanwhile. So check that the truncation offsets are still right.
     if (notes.length > 0 && (await decide()).some(({ rewindTo }, at) => rewindTo !== ends[at]))
       throw new ApiError(
         'OFFSET_NOT_AVAILABLE',
@@ -207,7 +210,7 @@ export class Rewinder {
     return ends;
   }
 
-  /** Returns the number of saved records. */
+  /** Copies records that will be truncated from these logs to a backup topic. Returns their number. */
   async #save(records: StrandedRecords, logs: readonly OwnLog[]): Promise<number> {
     const counts = await allEnded(logs.map((log) => this.#slots.run(() => records.save(log))));
     return counts.reduce((sum, count) => sum + count, 0);

@@ -48,13 +48,13 @@ const SETTINGS: ReadonlyMap<string, string> = new Map([
   ['message.timestamp.before.max.ms', UNLIMITED],
 ]);
 
-/** The records of a tiered topic may not fit on the disks, so the saved ones are tiered as well. */
+/** The tiered storage settings, which a backup topic inherits because its records may not fit on the disks. */
 const TIERING = /^(remote\.storage\.enable|local\.retention\.(ms|bytes))$/;
 
 /**
- * How much of a log is backed up before it is fetched again: all of it, or the tail from the first
- * transaction that was open at the failover. Each kind has its own topic, because a retry may need
- * the whole log, and cannot insert older records before a saved tail.
+ * Which part of a log is saved to a backup topic before it is truncated and mirrored again: the
+ * whole log, or the tail from the first transaction that was open at the failover. The two use
+ * separate topics: a retry may switch to `whole`, and could not insert records before a saved tail.
  */
 type OldCopy = 'whole' | 'tail';
 
@@ -67,7 +67,7 @@ export interface StrandedRecordsDeps extends CursorDeps {
   readonly offsets: LogOffsets;
 }
 
-/** The offsets that this site has of a partition. */
+/** The offset range of a partition's log in this cluster. */
 export interface OwnLog {
   readonly partition: number;
   readonly startOffset: number;
@@ -90,13 +90,13 @@ export function savedTopicFor(
   return `${STRANDED_PREFIX}${time}-${unique}.${name.length > NAME_LENGTH_MAX ? topicId : name}`;
 }
 
-/** Lists the backup topics with records that were truncated from this topic in order to be mirrored again. */
+/** Lists the backup topics that were made of this topic before it was truncated to become a mirror. */
 export const oldCopiesOf = (image: ClusterImage, { id, name }: LiveTopic): string[] =>
   [...image.topicsByName.keys()].filter((one) =>
     [name, id].includes(/^stranded\.(?:whole|tail)\.[^.]+\.(.+)/.exec(one)?.[1] ?? ''),
   );
 
-/** Appends a batch to a backup topic, only at `baseOffset`, so that two senders cannot write it twice. */
+/** The RPC that appends a batch to a backup topic. To prevent duplicates, the log must end at `baseOffset`. */
 export const saveRoute = (partitions: PartitionIo): Route =>
   route(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
     const options = {
@@ -118,7 +118,7 @@ export const saveRoute = (partitions: PartitionIo): Route =>
     );
   });
 
-/** Backs up records that will be truncated from a topic. A new instance resumes after the last saved one. */
+/** Copies the records that will be truncated from a topic to a backup topic. Can resume after a crash. */
 export class StrandedRecords {
   readonly savedTopic: string;
   readonly #isOldCopy: boolean;
@@ -127,7 +127,10 @@ export class StrandedRecords {
   readonly #deps: StrandedRecordsDeps;
   #creation: Promise<void> | undefined;
 
-  /** By default, saves the records that a failover discards. With `oldCopy`, those that both clusters have. */
+  /**
+   * By default, backs up the records that the truncation loses for good. With `oldCopy`, it instead
+   * backs up the truncated records that will be fetched again from the other cluster.
+   */
   constructor(topic: LiveTopic, cut: Cut, deps: StrandedRecordsDeps, oldCopy?: OldCopy) {
     this.savedTopic = oldCopy ? cut.savedTopic.replace('.', `.${oldCopy}.`) : cut.savedTopic;
     this.#isOldCopy = oldCopy !== undefined;
@@ -278,8 +281,8 @@ export class StrandedRecords {
 }
 
 /**
- * Returns each producer's transaction markers, the latest first. To save memory, a series of
- * commits, or of aborts, below the offset `cutEnd` is reduced to its last marker.
+ * Returns each producer's transaction markers, the latest first. Below the offset `cutEnd`,
+ * consecutive markers of the same type (commit or abort) are reduced to the last, to save memory.
  */
 async function markersIn(cursor: LogCursor, cutEnd: number): Promise<Map<number, Marker[]>> {
   const markers = new Map<number, Marker[]>();

@@ -1,4 +1,4 @@
-/** Asks a mirror's source what only a Relevo cluster can tell. */
+/** Requests to a mirror's source cluster that use Relevo's own extension of the Kafka protocol. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { refusalText } from '@relevo/domain/passing-states';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
@@ -17,7 +17,7 @@ import type { Source } from '../source/source.ts';
 
 export const NEEDS_RELEVO = 'the source must be a Relevo cluster with metadata.version 17 or later';
 
-/** Returns undefined if the source is Kafka, or an older Relevo. */
+/** Sends a Relevo-specific request to the source. Returns undefined if the source is Kafka or an older Relevo. */
 export async function askSource(
   source: Source,
   question: Partial<SourceQuestion>,
@@ -45,7 +45,7 @@ export async function askSource(
   }
 }
 
-/** Describes the source's topics by name, or returns undefined like `askSource`. */
+/** Returns Relevo-specific details of the source's topics. Undefined if the source is Kafka or an older Relevo. */
 export async function describeAtSource(
   source: Source,
   topics: readonly { readonly name: string }[],

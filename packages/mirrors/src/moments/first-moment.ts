@@ -26,7 +26,10 @@ export interface FirstMomentDeps extends OwnStateDeps, StoredStateDeps {
   readonly sourceMoments: SourceMoments;
 }
 
-/** Stores the current state as a failover point. Idempotent. The logs must not grow or need truncation. */
+/**
+ * Stores this cluster's own end offsets and group state as the point that a failover would return
+ * to. Idempotent. Call it only while the logs get no appends, and if they need no truncation.
+ */
 export async function keepFirstMoment(
   deps: FirstMomentDeps,
   link: Link,
@@ -61,7 +64,7 @@ export async function keepFirstMoment(
   await deps.changes.alter({ name, basis: changeId, id: changeId, change });
 }
 
-/** Whether the source took the topic over from this cluster. False after a test failover to this cluster. */
+/** Whether the topic was first written in this cluster, and then moved to the cluster that is now the source. */
 function wasHandedOver({ topicsById }: ClusterImage, { topicId, cut }: MirroredTopic): boolean {
   const topic = topicsById.get(topicId);
   if (topic === undefined || cut === undefined || cut.timeMs < 0) return false;

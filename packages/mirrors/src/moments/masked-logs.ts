@@ -92,7 +92,7 @@ export class MaskedLogs {
     const mask = await this.#maskOf(caller, topic, position.partition);
     for (const { at, sizeInBytes } of batchesOf(batches)) {
       const header = readBatchHeader(batches, at);
-      // Coordinators never compress.
+      // Coordinators never compress their records, so a compressed batch is damaged too.
       if (!verifyCrc(batches, at, sizeInBytes, crc32c) || header.compression !== 'none')
         throw new ApiError('CORRUPT_MESSAGE', `${topic}-${position.partition} has a damaged batch`);
       if (header.isControl) continue;
@@ -103,7 +103,10 @@ export class MaskedLogs {
     return maskedRead({ batches, highWatermark: read.highWatermark });
   }
 
-  /** Builds the filter for the caller's rights. Call it after reading, so that it knows each record's topic. */
+  /**
+   * Builds the filter that hides groups and topics which the caller may not see. Call it after
+   * reading the records, so that the metadata used here includes every topic that they mention.
+   */
   async #maskOf(caller: Caller, topic: string, partition: number): Promise<Mask> {
     const { image, access, localState } = this.#deps;
     const stores = topic === SHARE_STATE_TOPIC ? await localState.stores(partition) : [];
@@ -112,8 +115,8 @@ export class MaskedLogs {
     const byStorage = new Map(stored.map((one) => [one.storageName, lastNameOf(one)]));
     const shows = (group: string, name: string | undefined): boolean =>
       access.allows(caller, 'describeGroup', 'group', group) &&
-      // A permanently deleted topic has no name to authorize. Show its share group records anyway:
-      // they reveal only offsets, and the mirror needs their tombstones.
+      // A permanently deleted topic has no name left to check ACLs against. Allow its share group
+      // records: they reveal only offsets, and the remote mirror needs the tombstones among them.
       (name === undefined || access.allows(caller, 'fetch', 'topic', name));
     const showsQueue: Mask['showsQueue'] = (group, topicId) => shows(group, byId.get(topicId));
     const shown = stores.filter(

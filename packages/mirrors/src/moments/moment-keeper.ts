@@ -4,8 +4,9 @@
  *
  *     read from the source ──> pending ──(the copy has all its records)──> in the metadata
  *
- * A failover truncates the logs to a moment, so compaction and deletion here stop at the last stored
- * one. For a topic without one, they stop at the source's current offsets, and only later moments count.
+ * A failover truncates the logs to the last stored moment, so local compaction and deletion must
+ * not pass its offsets. A topic that has no moment yet uses the source's current offsets as that
+ * limit.
  *
  * Every selected topic must be copied up to a moment, even a stopped or new one, or a failover could
  * keep half a transaction. Topics that are no longer selected are not waited for.
@@ -39,7 +40,10 @@ const CHECK_EVERY_MS = 250;
 /** Limit for the failover points that wait for their records to be copied. Above it, every second is dropped. */
 const PENDING_MAX = 32;
 const LATE_AFTER_MS = 30_000;
-/** A failover point is dropped if no newer one is reached for this long, since it blocks log cleanup. */
+/**
+ * A failover point blocks compaction and deletion of later records, so that the logs can be
+ * truncated back to it. It is given up if the mirror reaches no newer point for this long.
+ */
 const HOLD_MAX_MS = 3600_000;
 
 export interface MomentKeeperDeps extends MomentReaderDeps, StoredStateDeps {
@@ -52,7 +56,7 @@ interface Pending extends Moment {
   readonly asked: ReadonlySet<string>;
   /** The changes to groups, queues and MQTT sessions since the previous pending failover point. */
   readonly changes: StateChanges;
-  /** False if this failover point was read before compaction and deletion were held back for all its topics. */
+  /** False if a failover cannot use these offsets, because compaction or deletion here may have passed them. */
   readonly isUsable: boolean;
 }
 
@@ -80,7 +84,7 @@ export class MomentKeeper {
     this.#reachedMs = deps.clock.monotonicMs();
   }
 
-  /** Reports a stale failover point: as a problem if a failover would truncate to it, else as a warning. */
+  /** Status messages, which say if the point that a failover would roll back to is too old. */
   get findings(): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
     const { clock, image } = this.#deps;
     const { warnings } = this.#reader;
@@ -93,7 +97,7 @@ export class MomentKeeper {
       : { problems: [], warnings: [...warnings, late] };
   }
 
-  /** The topics and partitions that the source had at the last look, as a text to compare. */
+  /** The source's topic ids and partition counts as last read, joined into a string to detect changes. */
   get layout(): string | undefined {
     const topics = this.#pending.at(-1)?.topics.values();
     return (
@@ -127,7 +131,7 @@ export class MomentKeeper {
       void start('check', () => this.#check(mirror).then(() => CHECK_EVERY_MS));
   }
 
-  /** Reads the present state of the groups, queues and sessions in these topics, for a promotion. */
+  /** Reads the source's share group, consumer group and MQTT state a last time before the mirroring ends. */
   finalState(topics: readonly MirroredTopic[]): Promise<CarriedState> {
     return this.#reads.run(async () => {
       await this.#reader.read(
@@ -144,7 +148,8 @@ export class MomentKeeper {
     const entries = this.#copied();
     this.#names = undefined;
     const moment = await this.#reader.read([...asked], false);
-    // Discard the offsets if a topic has appeared meanwhile: a transaction may span that topic too.
+    // Start over if the source has gained a topic since the list was made. The offsets just read
+    // lack that topic, so a failover to them could keep only part of a transaction.
     this.#names = await this.#listNames(mirror);
     const appeared = this.#names.find((name) => !asked.has(name));
     if (appeared !== undefined) {
@@ -159,9 +164,9 @@ export class MomentKeeper {
   }
 
   /**
-   * Lists the topics that a failover point must cover: those being mirrored, and those still to be
-   * created here. Topics that were deselected later are included, so that their groups repeat no
-   * work, unless a partition has no leader at the source, which would fail the whole read.
+   * Lists the source's topics whose offsets go into a failover point: those being mirrored or yet
+   * to be created here. A topic that the mirror no longer selects is included so that its group
+   * offsets stay current, but not if it has a leaderless partition, which would fail the request.
    */
   async #listNames({ name: mirror, isClosed }: MirrorEntry): Promise<string[]> {
     const metadata = await this.#link.source.metadata();
@@ -187,7 +192,8 @@ export class MomentKeeper {
     const entries = new Map(this.#entries().map((one) => [one.name, one]));
     const rejoined = this.#copied().filter(({ cut }) => cut);
     const isReached = (moment: Pending): boolean => {
-      // Skip a failover point read before one of the topics became a mirror: it lacks their groups.
+      // Skip a failover point that is missing a topic which has become a mirror since. It would
+      // have no group offsets for that topic.
       if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
       const behind = [...moment.topics.values()].filter((topic) => {
         if (!selectsTopic(topic.name)) return false;
@@ -221,16 +227,16 @@ export class MomentKeeper {
   }
 
   /**
-   * Limits compaction and deletion to the source's latest known offsets, so that later failover
-   * points stay usable. Applies to topics with no such limit, or a very old one. Returns true if
-   * there were any.
+   * Forbids local compaction and deletion past the source's latest known offsets, so that a
+   * failover can still truncate to later offsets. This is done for topics that have no such limit
+   * yet, or a very old one. Returns whether any topic got a new limit.
    */
   async #holdTopics(mirror: MirrorEntry): Promise<boolean> {
     const nowMs = this.#deps.clock.monotonicMs();
     const latest = this.#pending.at(-1);
     if (latest === undefined) return false;
-    // Measure up to the last successful read, not to now. While the source is down, the logs here
-    // do not grow, so the last failover point can be kept indefinitely.
+    // Time during which the source is unreachable does not count (`#readMs` is the last contact).
+    // The local logs do not grow then, so blocking their cleanup costs no disk space.
     const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
     const topics = this.#copied()
       .filter((one) => isOverdue || one.moment === undefined)
@@ -303,8 +309,8 @@ function hasReached(
     const heldEnd = held ? (held.ends[partition] ?? 0) : Infinity;
     if (end === 0 && !(isExact && heldEnd > 0)) return true;
     const copy = partitionAt(topicId, partition);
-    // The transaction markers must be copied too: in a failover, the source cannot be asked for
-    // them.
+    // Require the copy's last stable offset to reach `end`. Otherwise a failover, with the source
+    // down, could not tell whether the transactions below `end` were committed.
     if (!isExact) return copy !== undefined && copy.stableOffset >= end;
     if (held?.isReached === true && heldEnd === end) return true;
     if (copy?.isChecked !== true || end < heldEnd || end > copy.endOffset) return false;
@@ -315,7 +321,7 @@ function hasReached(
 const joined = (moments: readonly Pending[]): StateChanges =>
   new Map(moments.flatMap(({ changes }) => [...changes]));
 
-/** Merges every second failover point into the next. Keeps the oldest, which the mirror will reach first. */
+/** Halves a list of failover points. The state changes of each dropped point are merged into the next one. */
 const thinned = (pending: readonly Pending[]): Pending[] =>
   pending.flatMap((one, at) => {
     if (at % 2 === 0)

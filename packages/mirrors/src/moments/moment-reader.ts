@@ -67,8 +67,8 @@ export class MomentReader {
     this.#exact ??= new SourceState(this.#link, this.#deps);
     const { changes, committed, isExact, hasPendingOffsets } = await this.#exact.advance(answer);
     for (const [key, value] of changes) this.#changes.set(key, value);
-    // The source has compacted its internal topics during the read. If a promotion is waiting,
-    // retry at once: after a pause, the same could happen again.
+    // Compaction of the source's internal topics has made the read incomplete. Retry at once if
+    // this is the last read before the topics become writable (`isFinal`).
     if (!isExact && isFinal && attempt < FINAL_READS_MAX)
       return this.read(topics, isFinal, attempt + 1);
     if (!isExact) throw new SourceError("the source has just compacted its coordinators' logs");

@@ -52,7 +52,7 @@ export interface SourceMomentsDeps
   readonly admin: ImageWaits;
   readonly freshness: MetadataFreshness;
   readonly brokerCalls: BrokerCalls;
-  /** Has the coordinators abort the open transactions of these producers. */
+  /** Asks the transaction coordinators to abort the open transactions of these producers. */
   readonly abortTransactions: (producerIds: readonly number[]) => Promise<void>;
 }
 
@@ -125,8 +125,8 @@ export class SourceMoments {
     const allState = stateTopicsOf(image);
     const state = allState.filter(({ name }) => mayRead(name));
     const timeMs = clock.wallMs();
-    // Pausing the high watermarks gives a consistent snapshot, but delays producers. So do it only
-    // for a caller who may read the group offsets, without which that snapshot is useless.
+    // `holds` pauses the high watermarks, so that end offsets and group offsets are from the same
+    // instant. That delays producers, so skip it if the caller may not read group offsets anyway.
     const options = { isFinal: question.isFinal, holds: mayRead(GROUPS_TOPIC) };
     const marks = await this.#find(image, [...topics, ...state], options);
     return sourceAnswer({
@@ -148,7 +148,7 @@ export class SourceMoments {
     });
   }
 
-  /** Returns the offsets of each topic's partitions, in their order. */
+  /** Collects the partitions' current offsets from their leaders: by topic id, sorted by partition number. */
   async #find(
     image: ClusterImage,
     topics: readonly LiveTopic[],
@@ -183,7 +183,8 @@ export class SourceMoments {
     const all = answers.flatMap(({ marks }) => marks).sort((a, b) => a.partition - b.partition);
     const marks = new Map(groupBy(all, ({ topicId }) => topicId));
 
-    // Check that no leader has changed and no partition was added: the offsets could miss records.
+    // If a leader has changed or a partition was added meanwhile, the collected offsets may miss
+    // committed records. Check that against current metadata.
     await freshness.untilCurrent();
     const now = this.#deps.image();
     const epochsOf = (some: readonly { readonly leaderEpoch: number }[] = []): string =>

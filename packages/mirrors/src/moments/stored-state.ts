@@ -17,7 +17,10 @@ import type { CarriedState, StateChanges } from '../state/source-state.ts';
 const CHUNK_BYTES = 512 * 1024;
 /** A new snapshot is written when the changes since the last snapshot exceed its size by this many bytes. */
 const SPARE_BYTES = 2 ** 20;
-/** A new snapshot replaces stored changes after this time, so that deleted data does not stay on disk. */
+/**
+ * The state is stored as a snapshot plus later changes. After this time they are merged into a new
+ * snapshot, so that deleted entries do not stay on disk.
+ */
 const CHANGES_KEPT_MS = 300_000;
 
 export interface StoredStateDeps extends Pick<Ports, 'clock' | 'random'> {
@@ -31,7 +34,7 @@ export class StateWriter {
   readonly #mirror: string;
   readonly #deps: StoredStateDeps;
   readonly #state = new Map<string, Uint8Array>();
-  /** Undefined while the stored chunks may lack a change. */
+  /** Where the state was last stored. Undefined after a failed write, so that the next one stores everything. */
   #written: StateRef | undefined;
   #roomBytes = 0;
   #snapshotDueMs = Infinity;
@@ -41,7 +44,7 @@ export class StateWriter {
     this.#deps = deps;
   }
 
-  /** Applies the changes, and stores the state. If that fails, the next call stores them too. */
+  /** Applies the changes to the state, and stores it. If storing fails, the next call includes these changes. */
   async write(changes: StateChanges): Promise<StateRef> {
     const { image, clock, random, chunks } = this.#deps;
     const mirror = this.#mirror;
@@ -81,7 +84,7 @@ export async function readState(
   );
   if (parts.some(({ length }) => length === 0))
     throw new ApiError('STORAGE_ERROR', "a part of the moment's groups and queues is missing");
-  // Protobuf messages that follow each other read as one, with their lists joined.
+  // Concatenated Protobuf messages decode as one message, with their repeated fields appended.
   const { entries } = StateEntriesCodec.decode(concatBytes(parts));
   const state = new Map<string, Uint8Array>();
   apply(state, new Map(entries.map(({ key, value }) => [key, value ?? null])));

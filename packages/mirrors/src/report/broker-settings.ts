@@ -1,4 +1,4 @@
-/** Compares the broker settings that clients notice. A mirror never changes those of this cluster. */
+/** Reports client-visible broker settings that differ between the source and this cluster. They are not copied. */
 import { shellWord } from '@relevo/base/shell-words';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
@@ -7,7 +7,7 @@ import type { Source, SourceMetadata } from '../source/source.ts';
 import { command } from './command.ts';
 
 const BROKER_RESOURCE = 4;
-/** These limits matter only if they are lower here. -1 means no limit. */
+/** Limits that cause a warning only if they are lower in this cluster than at the source. -1 means no limit. */
 const LIMITS = [
   'transaction.max.timeout.ms',
   'transactional.id.expiration.ms',

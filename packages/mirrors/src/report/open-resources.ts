@@ -26,7 +26,8 @@ export async function openResourceWarnings(
   const { rules = [], code } = (await unlessRefused(readRules(link))) ?? {};
   const hasNoAcls =
     code === 'SECURITY_DISABLED' || (theirs.get('acl.mode') ?? 'enforce') !== 'enforce';
-  // Kafka lists the authorizer's settings only if they are set, and hides their values.
+  // The source may allow access to resources without ACLs. Kafka hides the value of that setting,
+  // but lists it only if it was set, so assume that a listed setting is true.
   const mayBeOpen = theirs.size === 0 || (theirs.has(OPEN) && theirs.get(OPEN) !== 'false');
   if (!hasNoAcls && !(code === 'NONE' && mayBeOpen)) return [];
   const all = [...rules, ...image().acls.values()];

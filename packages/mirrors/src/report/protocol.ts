@@ -1,4 +1,4 @@
-/** Warns of protocol features that the source lacks, and refuses a source that needs a newer metadata.version. */
+/** Checks the source's Kafka API versions: can this cluster mirror it, and with which limitations? */
 import { ZERO_UUID } from '@relevo/base/ids';
 import { METADATA_VERSION, TIMELINES_LEVEL, hasTimelines } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';

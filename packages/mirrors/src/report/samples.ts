@@ -1,6 +1,6 @@
 /**
- * Reads a few of each topic's latest records, to learn what Kafka's protocol does not tell: whether
- * they name schemas, and the size of a tiered topic, of which DescribeLogDirs has only the local part.
+ * Samples the latest records of the source's topics, to see whether they carry schema ids, and to
+ * estimate the size of tiered topics. DescribeLogDirs reports only the bytes on local disks.
  */
 import type { Clock } from '@relevo/base/ports';
 import { MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
@@ -16,7 +16,7 @@ import { topicCommand } from './command.ts';
 
 const SAMPLE_OFFSETS = 100;
 const SAMPLE_BYTES = 64 * 1024;
-/** No further topic is read after this time. */
+/** The time limit for sampling records. Topics that were not reached by then are skipped. */
 const SAMPLING_MS = 5_000;
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 
@@ -29,7 +29,7 @@ interface SamplesDeps {
 interface SampledTopic extends SourceTopic {
   readonly starts: readonly number[];
   readonly ends: readonly number[];
-  /** The number of offsets in all partitions. */
+  /** How many offsets the mirror would have to copy, summed over the topic's partitions. */
   readonly lag: number;
   readonly tiering: readonly string[];
 }

@@ -8,7 +8,7 @@ import { listGroups } from '../source-groups.ts';
 
 const OF_STREAMS = /^([\w-]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs|streams-topology)$/;
 
-/** Names the patterns that have no effect. `topics` are all those of the source. */
+/** Returns warnings about name patterns in the mirror's options that match nothing in the source cluster. */
 export async function idlePatterns(link: Link, topics: readonly string[]): Promise<string[]> {
   const { excludedTopics, excludedGroups, followLogStart } = link.options;
   const ofGroups = excludedGroups.filter((one) => one !== '*');
@@ -28,8 +28,8 @@ export async function idlePatterns(link: Link, topics: readonly string[]): Promi
 }
 
 /**
- * Names the internal topics that stream applications and connectors would lack here. `topics` are
- * all those of the source, and `groups` have offsets in the selected ones.
+ * Warns of stream applications and connectors whose internal topics would not be mirrored. `topics`
+ * lists all topics of the source, and `groups` the groups that consume mirrored topics.
  */
 export function splitApplications(
   { selectsTopic }: Link,
@@ -45,7 +45,7 @@ export function splitApplications(
     const advice = `add ${shellOption('topics', missing.join())}`;
     if (groups.includes(group) || missing.length < own.length)
       return `${who} uses selected topics, but would lack internal topics here: ${advice}`;
-    // It is unknown which topics a source connector writes to, so this warning can only say "if".
+    // A source connector's output topics are unknown, so it may be unrelated to this mirror.
     return missing.some((name) => name.endsWith(POSITIONS_SUFFIX))
       ? `if ${who} writes to selected topics, it would start from the beginning here: ${advice}`
       : [];

@@ -19,7 +19,7 @@ export class AccessTokens {
   readonly #deps: SourcePorts;
   #request: Promise<string> | undefined;
   #last = { token: '', endMs: -Infinity };
-  /** When the endpoint is asked again. It is Infinity during a request. */
+  /** When to request a new OAuth token, on the monotonic clock. Infinity while a request is running. */
   #renewMs = -Infinity;
 
   constructor(settings: MirrorSource, deps: SourcePorts) {

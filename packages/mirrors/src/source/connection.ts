@@ -39,7 +39,7 @@ export interface SourcePorts extends Pick<
   readonly awsIdentityHosts?: readonly string[];
 }
 
-/** Whether a broker has this version of an API, or a later one. */
+/** Whether a broker's ApiVersions response (`all`) lists the API with at least this version. */
 export const offers = (
   all: readonly ApiVersion[],
   api: { readonly key: number },

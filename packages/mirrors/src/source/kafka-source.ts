@@ -266,7 +266,7 @@ export class KafkaSource implements Api.Source {
     return { kind: 'records', batches: bytes.subarray(0, end), logStartOffset, highWatermark };
   }
 
-  /** Stale DNS may have led to another broker of the source, which has the leader's old IP address. */
+  /** Counts a "not leader" error. After several, reconnects, because stale DNS may have led to a wrong broker. */
   #denied({ topic, partition, leader, leaderEpoch: epoch }: Api.SourcePartition): void {
     const key = `${topic}-${partition}`;
     const before = this.#denials.get(key);

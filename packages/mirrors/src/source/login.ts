@@ -47,7 +47,7 @@ export async function logIn(
   const exchange = async (text: string): Promise<string> => {
     const request = { authBytes: Buffer.from(text) };
     const answer = await connection.call(SaslAuthenticateApi, () => request, options);
-    // With OAUTHBEARER, any challenge is a refusal.
+    // An OAUTHBEARER server rejects a token by sending a non-empty reply, without an error code.
     if (answer.errorCode !== 0 || (mechanism === 'OAUTHBEARER' && answer.authBytes.length > 0)) {
       tokens.refused();
       const who = username === '' ? 'this broker' : `"${username}"`;

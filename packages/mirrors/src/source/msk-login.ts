@@ -14,7 +14,10 @@ const REGION_IN_HOST = /\.([a-z]+(?:-[a-z]+)+-\d+)\.(?:amazonaws\.com(?:\.cn)?|a
 const hostOf = ({ address }: Connection): string =>
   parseHostPort(address)?.host.toLowerCase() ?? '';
 
-/** Throws if the login would use this broker's own AWS credentials for a host that is unlisted or unverified. */
+/**
+ * Throws if the login would use this broker's own AWS credentials for an untrusted host: one that
+ * is not in `mirror.aws.identity.hosts`, or whose certificate is not checked against system CAs.
+ */
 export function checkOwnIdentity(
   connection: Connection,
   { mechanism, username, tls }: MirrorSource,

@@ -20,7 +20,7 @@ export class SourceError extends ApiError {
 /** The source has no version of an API that a mirror can use. */
 export class UnsupportedApi extends SourceError {}
 
-/** Returns undefined if a call fails at the source. It is for facts that a mirror can do without. */
+/** Turns an ApiError into undefined. Use it for optional requests to the source cluster. */
 export const unlessRefused = <Answer>(call: Promise<Answer>): Promise<Answer | undefined> =>
   call.catch((error: unknown) => {
     if (error instanceof ApiError) return undefined;

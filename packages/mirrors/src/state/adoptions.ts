@@ -34,15 +34,15 @@ export interface LocalState {
     adoption: Adoption,
     check: () => void,
   ) => Promise<void>;
-  /** Lists a local share coordinator's stores of delayed jobs, with the share partition that owns each. */
+  /** Lists the ids under which a share coordinator stores delayed jobs, each with its group and topic. */
   readonly stores: (partition: number) => Promise<ShareCalls['stores'][1]>;
   /** The ids of the topics in which a queue has state. */
   readonly topicsOfQueue: (group: string) => Promise<readonly string[]>;
-  /** Whether a queue with these settings of the source would lack the right to write dead letters. */
+  /** Whether a share group with these settings would stall here, as it may not write to its dead-letter topic. */
   readonly wouldWait: (settings: Entry<'settings'>) => boolean;
   /** Replaces the settings of a queue. */
   readonly configure: (settings: Entry<'settings'>, check: () => void) => Promise<void>;
-  /** Repeats `call` while it fails as during a failover, for a few seconds. */
+  /** Retries `call` for a few seconds after transient errors, such as a change of coordinator. */
   readonly retry: <Result>(call: () => Promise<Result>) => Promise<Result>;
 }
 
@@ -53,7 +53,10 @@ export interface AdoptionsDeps extends Pick<Ports, 'random' | 'clock'> {
   readonly localState: LocalState;
 }
 
-/** Sends mirrored state to the coordinator of each partition of `topic`, even if its share is empty. */
+/**
+ * Distributes mirrored entries among the coordinators of the internal topic `topic`, as
+ * `partitionOf` says. Every coordinator is called, even if there are no entries for it.
+ */
 export async function sendEntries<One extends Entry>(
   { image, random, brokerCalls, localState }: AdoptionsDeps,
   scope: StateScope,
@@ -87,7 +90,7 @@ export async function sendEntries<One extends Entry>(
 }
 
 export function adoptionRoute(deps: AdoptionsDeps): Route {
-  /** The chunks of state received so far, by coordinator. A new transfer replaces an unfinished one. */
+  /** The unfinished imports of mirrored state, by target coordinator, with the chunks received so far. */
   const transfers = new Map<string, { id: string; chunks: Entry[][] }>();
   return route(methods.adoptState, async (chunk) => {
     const { id, index, isLast, scope } = chunk;
@@ -102,7 +105,7 @@ export function adoptionRoute(deps: AdoptionsDeps): Route {
   });
 }
 
-/** Throws if the mirror or the phase of a topic has changed, so that a late call does nothing. */
+/** Throws if the mirror or its topics have changed state since this import began, which makes it outdated. */
 export function checkScope(
   image: ClusterImage,
   { mirror, changeId, phase, topics }: StateScope,
@@ -148,7 +151,8 @@ function topicsOf(image: ClusterImage, scope: StateScope): Pick<Adoption, 'topic
   for (const { topicId, sourceTopicId, name, phase, cut } of topicsOfMirror(image, scope.mirror)) {
     const topic = image.topicsById.get(topicId);
     if (topic === undefined) continue;
-    // A promoted topic matches the source only below `cut.ends`; later records were written here.
+    // A promoted (no longer mirrored) topic has the source's records only below the offsets
+    // `cut.ends`. Later records were produced in this cluster.
     const { starts = [], ends = (phase === 'promoted' && cut?.ends) || [] } =
       bounds.get(topicId) ?? {};
     const adopted: AdoptedTopic = {

@@ -1,4 +1,4 @@
-/** Tells the operator what of the source's queues and sessions does not carry over. */
+/** Warnings about the source's share group, MQTT and HTTP state that a mirror cannot copy. */
 import { KEYS_TOPIC, RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { finding } from '../copy-support.ts';
@@ -8,11 +8,11 @@ import type { ListedGroup } from '../source-groups.ts';
 import { readQueues, sessionGaps } from './inexact-state.ts';
 
 const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
-/** The keys cannot be copied: they are stored hashed with the topic id, which differs in this cluster. */
+/** HTTP idempotency keys are stored hashed with the topic id. Topic ids differ here, so copies would not match. */
 const KEYS_STAY =
   'HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here';
 
-/** Returns warnings about state that a failover would lose: unreadable MQTT state, and HTTP idempotency keys. */
+/** Warns of state that is not mirrored: HTTP idempotency keys, and MQTT state that the mirror may not read. */
 export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [
   ...finding(
     "MQTT sessions and retained messages carry over only if the mirror's user has the right Read on",
@@ -23,7 +23,7 @@ export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] =>
     : []),
 ];
 
-/** Returns what a promotion of these topics would lack. */
+/** Returns warnings about the share group, MQTT and HTTP state that clients would lose by moving here. */
 export async function findGaps(
   link: Link,
   listed: readonly ListedGroup[],

@@ -1,4 +1,4 @@
-/** The state that any source tells over Kafka's protocol: the offsets of groups, and where queues start. */
+/** Reads the offsets of the source's consumer groups and share groups, using only standard Kafka requests. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
@@ -13,14 +13,17 @@ import { fetchOffsets, listGroups, refusal } from '../source-groups.ts';
 import type { ListedGroup, SourceGroup } from '../source-groups.ts';
 import { SourceError, UnsupportedApi } from '../source/source.ts';
 
-/** Errors that a retry cannot fix. They do not count as failures, which would block a promotion for ever. */
+/** Permanent errors in reading a share group. They only cause a warning, or mirroring could never be completed. */
 const LASTING = ['GROUP_AUTHORIZATION_FAILED', 'GROUP_ID_NOT_FOUND', 'UNSUPPORTED_VERSION'];
 
 interface InexactStateDeps {
   readonly groupOffsets: { knownGroups(link: Link): readonly string[] };
 }
 
-/** Rejects if the result may be incomplete. The `answer` of a Relevo source adds the settings of queues. */
+/**
+ * Reads the source's group offsets with standard Kafka requests, and rejects if some may be
+ * missing. Share group settings are taken from `answer`, which only a Relevo source provides.
+ */
 export async function readInexactState(
   link: Link,
   deps: InexactStateDeps,
@@ -54,7 +57,7 @@ export function settingsEntries(link: Link, { groupSettings }: SourceAnswer): Ma
   return entries;
 }
 
-/** Entries name a topic by its id at the source, or by its name if the source is too old for ids. */
+/** Returns the key that identifies a source topic: its id, or its name if the source has no topic ids. */
 export const sourceKeyOf = (name: string, id: string = ZERO_UUID): string =>
   id === ZERO_UUID ? name : id;
 
@@ -66,7 +69,7 @@ export const offsetEntries = (
     offsets.map(({ topic, ...rest }) => ({ type: 'offset', group, topicId: idOf(topic), ...rest })),
   );
 
-/** Reads the start offsets of the listed share groups. `gaps` warns of their state that cannot be copied. */
+/** Reads the start offsets of the source's share groups. Also returns warnings about what is not copied. */
 export async function readQueues(
   { source }: Link,
   listed: readonly ListedGroup[],

@@ -4,7 +4,10 @@ import { SourceError } from '../source/source.ts';
 import type { Source, SourceRead } from '../source/source.ts';
 import type { LogSource } from './state-logs.ts';
 
-/** Reads the source's internal topics, some of them filtered by its ACLs. Fetches fail if those ACLs change. */
+/**
+ * Returns a reader for the source's internal topics. From those in `maskedTopics`, the source hides
+ * the records that the mirror's user may not see. Their fetches fail if the source's ACLs change.
+ */
 export const maskedSource = (
   source: Source,
   { maskedTopics, maskId }: SourceAnswer,

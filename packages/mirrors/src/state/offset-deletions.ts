@@ -1,7 +1,7 @@
 /**
- * Tells a deletion of a source's offsets from their expiry. Both look the same, but an offset cannot
- * expire before it has been unchanged for the source's retention time. After an expiry the copy
- * stays, because the group may only be waiting for the move.
+ * Decides whether a group offset that has vanished at the source was deleted or has expired. It was
+ * deleted if it had changed within the source's offset retention time. Only deletions are mirrored:
+ * a group whose offsets have expired may just be stopped until it migrates to this cluster.
  */
 import type { Entry } from '@relevo/coordination/carried/entries';
 import { offsetKey } from '@relevo/coordination/carried/state-fold';
@@ -10,7 +10,7 @@ import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-conf
 import type { Source } from '../source/source.ts';
 
 const MINUTE_MS = 60_000;
-/** How long a vanished group offset is tracked. The source's offsets topic may yet show that it was deleted. */
+/** For how long after a group offset has vanished at the source the mirror looks for proof of its deletion. */
 const WATCH_MS = MINUTE_MS;
 const RETENTION = 'offsets.retention.minutes';
 const BROKER_RESOURCE = 4;
@@ -18,7 +18,7 @@ const BROKER_RESOURCE = 4;
 interface Sighting {
   readonly entry: Entry<'offset'>;
   readonly seenMs: number;
-  /** The offset was committed after this time. */
+  /** A lower bound for the wall time at which this group offset last changed; -Infinity if unknown. */
   movedMs: number;
   missedMs?: number;
 }
@@ -40,7 +40,7 @@ export class OffsetDeletions {
     return [...new Set([...this.#seen.values()].map(({ entry }) => entry.group))];
   }
 
-  /** Takes a complete read of the source's offsets, and returns those that were certainly deleted. */
+  /** Compares all current group offsets of the source (`found`) with earlier ones, and returns the deleted. */
   async deletedSince(
     source: Source,
     found: readonly Entry<'offset'>[],
@@ -67,7 +67,7 @@ export class OffsetDeletions {
   }
 }
 
-/** Returns the lowest retention among the source's brokers, or the lowest possible if one does not tell. */
+/** Returns the lowest `offsets.retention.minutes` of the source's brokers, in ms. Unknown counts as 1 minute. */
 async function retentionOf(source: Source): Promise<number> {
   const asked = (await source.metadata([])).nodes.map(async (node) => {
     const resources = [

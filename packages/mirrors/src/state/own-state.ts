@@ -1,4 +1,4 @@
-/** Reads this cluster's own groups, queues and sessions, in the form in which a mirror keeps its source's. */
+/** Takes a snapshot of this cluster's own group and MQTT session state, in the format used for mirrored state. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -14,7 +14,7 @@ import type { CarriedState } from './source-state.ts';
 import { StateLogs } from './state-logs.ts';
 import type { LogSource, StateLogsDeps } from './state-logs.ts';
 
-/** Entries name a topic by its id, and a partition as `TOPIC_ID/PARTITION`. This finds the ids in their JSON. */
+/** Matches text in JSON that may be a topic id, as in `"TOPIC_ID"` or `"TOPIC_ID/PARTITION"`. */
 const POSSIBLE_ID = /(?<=")[\w-]+(?=["/])/g;
 
 export interface OwnStateDeps extends StateLogsDeps {
@@ -23,7 +23,10 @@ export interface OwnStateDeps extends StateLogsDeps {
   readonly offsets: LogOffsets;
 }
 
-/** Reads this cluster's group, queue and session state as of `moment`, with topic ids mapped to the source's. */
+/**
+ * Rebuilds this cluster's group and MQTT session state by replaying its internal topics up to the
+ * offsets in `moment`. In the result, local topic ids are replaced by those of the source cluster.
+ */
 export async function readOwnState(
   deps: OwnStateDeps,
   link: Link,
@@ -40,7 +43,7 @@ export async function readOwnState(
     if (packed === null) continue;
     const { bytes, ...fields } = unpackRow(packed);
     const json = JSON.stringify(fields).replaceAll(POSSIBLE_ID, (id) => ids.get(id) ?? id);
-    // The cast is safe, because the text was made from an object.
+    // Safe cast: `json` is a serialized object.
     state.set(key, packRow({ ...(JSON.parse(json) as object), ...(bytes && { bytes }) }));
   }
   return state;

@@ -1,7 +1,8 @@
 /**
- * Copies the settings of queues (share groups) from the source. That happens when the first topic
- * that a queue reads is promoted. If it reads none, it happens at the mirror's first promotion,
- * unless the queue has settings here. A queue that is already in use in this cluster keeps its own.
+ * Copies the settings of queues (share groups) from the source cluster. A queue's settings are
+ * copied when the first of its topics is promoted (made writable here). Queues without topics or
+ * local settings get theirs at the mirror's first promotion. A queue that is already in use in this
+ * cluster keeps its local settings.
  */
 import { ApiError } from '@relevo/base/errors';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -19,7 +20,7 @@ const WAITING =
   'these queues keep their failed jobs unfinished, until a user who may configure them and write to their dead-letter topic sets errors.deadletterqueue.topic.name here';
 const KEPT = "these queues keep their settings here, which differ from the source's";
 
-/** Copies share group settings when topics are promoted. Returns `found`, updated, as notes for the operator. */
+/** Copies share group settings when mirrored topics become writable. Returns messages for the operator. */
 export async function carrySettings(
   deps: AdoptionsDeps,
   scope: StateScope,
@@ -37,8 +38,8 @@ export async function carrySettings(
     (one) => one.phase !== 'promoted',
   );
   const entries = new Map(ofType(all, 'settings').map((one) => [one.group, one]));
-  // Warn of queues that have settings here but none at the source. That is known only for entries
-  // read from the source's internal topics, which are those with a `store`.
+  // Warn of share groups that have settings here but none at the source. Entries without a `store`
+  // are skipped: they were read with Kafka requests, which do not show a group's settings.
   for (const group of groupsOf(queues.filter(({ store }) => store !== undefined)))
     if (!entries.has(group) && image().groupSettings.has(group))
       findings.push({ text: KEPT, subject: group });
@@ -64,7 +65,7 @@ export async function carrySettings(
   return findings;
 }
 
-/** Tells before a promotion which of the source's settings would not take effect. */
+/** Dry run: reports the share groups whose settings at the source would not take effect in this cluster. */
 export async function previewSettings(
   deps: AdoptionsDeps,
   link: Link,

@@ -18,15 +18,15 @@ import type { StateLogsDeps } from './state-logs.ts';
 export { readInexactState } from './inexact-state.ts';
 
 export type CarriedState = ReadonlyMap<string, Uint8Array>;
-/** Null removes a key. */
+/** Changed entries of the mirrored group and session state, by key. A null value means that it was deleted. */
 export type StateChanges = ReadonlyMap<string, Uint8Array | null>;
 
 export interface StateStep {
-  /** The changes since the previous result of `advance`, whether or not that had `isExact` set. */
+  /** The entries that have changed since the previous call of `SourceState.advance`. */
   readonly changes: StateChanges;
   /** The ids of the producers whose transactions the source's coordinator has decided to commit. */
   readonly committed: readonly number[];
-  /** False if a key may be missing, because compaction kept only a value newer than the requested offsets. */
+  /** False if the state may be incomplete, because the source has compacted away records needed to rebuild it. */
   readonly isExact: boolean;
   /** Whether an open transaction has pending offset commits for the requested topics. */
   readonly hasPendingOffsets: boolean;
@@ -43,7 +43,7 @@ export class SourceState {
   readonly #deps: SourceStateDeps;
   #logs: StateLogs | undefined;
   #maskId = '';
-  /** The replay of the source's internal topics from which `state` was last updated. */
+  /** Builds the state from the records of the source's internal topics. Replaced when the replay starts over. */
   #fold: StateFold | undefined;
 
   constructor(link: Link, deps: SourceStateDeps) {
@@ -51,7 +51,10 @@ export class SourceState {
     this.#deps = deps;
   }
 
-  /** Updates `state` to the offsets in `moment`, or rejects and leaves it unchanged. Calls must not overlap. */
+  /**
+   * Updates `state` by replaying the source's internal topics up to the offsets in `moment`. On
+   * failure, `state` is unchanged. Calls must not overlap.
+   */
   async advance(moment: SourceAnswer): Promise<StateStep> {
     const [link, deps] = [this.#link, this.#deps];
     if (this.#logs?.leadsTo(moment) !== true || this.#maskId !== moment.maskId)

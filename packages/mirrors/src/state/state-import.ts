@@ -1,4 +1,4 @@
-/** Makes this cluster's groups, queues and MQTT sessions in mirrored topics what the source's are. */
+/** Imports the state of a source cluster's consumer groups, share groups and MQTT sessions into this cluster. */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import { hasTimelines } from '@relevo/controller/features';
@@ -49,8 +49,8 @@ export class StateImport {
   }
 
   /**
-   * Imports the state of topics that are `promoting` or `rewinding`, and returns notes for the
-   * operator. It can be repeated. It rejects once a topic has left its phase.
+   * Imports the source's group and MQTT session state for topics that are about to become writable.
+   * Idempotent. Returns messages for the operator, or rejects if a topic's phase changes meanwhile.
    */
   async apply(
     link: Link,
@@ -87,18 +87,24 @@ export class StateImport {
     await localState.retry(() => fenceTransactions({ topics }));
   }
 
-  /** Rolls groups, queues and sessions back to where `rejoining` topics diverge from the source. Returns notes. */
+  /**
+   * For local topics that are becoming mirrors, moves groups and MQTT sessions back to the offsets
+   * at which the two clusters' logs diverge. Returns messages for the operator.
+   */
   async forget(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
     const part = topics.filter(({ phase }) => phase === 'rejoining');
     if (part.length === 0) return [];
     const findings = await this.#send(await this.#scopeOf(link, part), part, []);
-    // Offsets are mirrored only into empty groups. So remove the members now, instead of waiting
-    // for the sessions of dead ones to time out.
+    // Mirrored offsets can be committed only to groups without members. Evict the members now, so
+    // that the mirror need not wait for the session timeout of consumers that have stopped.
     await this.#deps.groups.removeReaders(new Set(part.map(({ name }) => name)), link.selectsGroup);
     return notesOf(findings.filter(({ text }) => text === BEYOND_CUT));
   }
 
-  /** Copies share groups' start offsets, which makes local workers wait for the promotion. Returns warnings. */
+  /**
+   * Copies share groups' start offsets, and returns warnings. From then on, local members of these
+   * groups get no records from the mirrored topics until those become writable.
+   */
   followQueues(
     link: Link,
     topics: readonly MirroredTopic[],
@@ -107,14 +113,14 @@ export class StateImport {
     return this.#whileMirroring(link, topics, SHARE_STATE_TOPIC, queues);
   }
 
-  /** Warns of the queues whose settings at the source would not take effect here. */
+  /** Warns of share groups whose settings in the source cluster would not take effect in this cluster. */
   async compareSettings(link: Link, topics: ReadonlySet<string>): Promise<string[]> {
     return hasTimelines(this.#deps.image())
       ? notesOf(await previewSettings(this.#deps, link, topics))
       : [];
   }
 
-  /** Warns of groups with mirrored offsets that the source no longer has. `offsets` must be all that it has. */
+  /** Given all group offsets of the source, warns of offsets that were copied earlier but are gone there. */
   compareOffsets(
     link: Link,
     topics: readonly MirroredTopic[],
@@ -140,8 +146,9 @@ export class StateImport {
   }
 
   /**
-   * Describes which topics, offset ranges and groups an import covers. All topics must be in the
-   * same phase. For source topic ids in `capped`, the ranges end at the local high watermarks.
+   * Lists the topics, offset ranges and groups for which state is imported. All topics must be in
+   * the same mirror phase. Topics whose source id is in `capped` end at their local high
+   * watermarks.
    */
   async #scopeOf(
     { name: mirror, options }: Link,
@@ -219,7 +226,7 @@ export class StateImport {
     const sent = await Promise.all([
       this.#sendGroups(scope, [...offsets, ...queues]),
       sendEntries(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
-      // The topic of sessions has the same number of partitions in every cluster.
+      // An MQTT session keeps its partition (`shard`): all clusters have the same partition count.
       sendEntries(deps, scope, SESSIONS_TOPIC, sessions, ({ shard }) => shard),
       sendEntries(
         deps,

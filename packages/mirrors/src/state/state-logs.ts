@@ -16,14 +16,14 @@ import type { Source, SourceRead } from '../source/source.ts';
 export const ITEMS_PER_TURN = 1_000;
 const LIMITS = { maxWaitMs: 100, maxBytes: 8 * 2 ** 20, partitionMaxBytes: 2 ** 20 };
 const DECOMPRESSED_MAX = 64 * 2 ** 20;
-/** Half the shortest time for which an internal topic keeps its tombstones. */
+/** A replay that lags by more than this may miss tombstones. Internal topics keep them at least twice as long. */
 const TOMBSTONES_MS = 5 * 60_000;
 
 export interface StateLogsDeps extends Pick<Ports, 'timers' | 'clock' | 'crc32c'> {
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
-/** The cluster whose logs are read. */
+/** Access to the cluster, remote or local, whose internal topics are replayed. */
 export interface LogSource extends Pick<Source, 'fetch'> {
   metadata(topics: readonly string[]): Promise<{
     readonly topics: ReadonlyMap<string, { readonly partitions: readonly { leader: number }[] }>;
@@ -38,7 +38,7 @@ interface Tail {
   offset: number;
   lastEpoch: number;
   end: number;
-  /** The replayed state is complete only from this offset on, because compaction has removed earlier values. */
+  /** The replay must reach this offset to be complete: it has missed compacted records that later ones replace. */
   exactFrom: number;
   /** When reading of this partition began, or last caught up with its target offset. */
   currentMs: number;
@@ -58,7 +58,7 @@ export class StateLogs {
     this.#deps = deps;
   }
 
-  /** Whether reading can continue to these end offsets. If not, the topics must be replayed from the start. */
+  /** Whether the replay can continue to the end offsets in `stateTopics`. If not, it must start over. */
   leadsTo({ stateTopics }: SourceAnswer): boolean {
     const ends = new Map(stateTopics.map((one) => [one.id, one.ends]));
     return (
@@ -69,7 +69,7 @@ export class StateLogs {
     );
   }
 
-  /** Replays the internal topics to these end offsets. Returns false if compaction may have hidden a value. */
+  /** Replays the topics up to the end offsets in `stateTopics`. False if compaction has removed needed records. */
   async readTo({ stateTopics, maskedTopics }: SourceAnswer): Promise<boolean> {
     const currentMs = this.#deps.clock.monotonicMs();
     for (const { name: topic, id: topicId, starts, ends } of stateTopics) {
@@ -84,8 +84,8 @@ export class StateLogs {
     }
     const tails = [...this.#tails.values()];
     if (tails.some(isBehind)) {
-      // A source that sends `maskedTopics` also sends the leaders. Older ones need a Metadata
-      // request.
+      // Find the partition leaders. Only newer sources include them in `stateTopics`. A non-empty
+      // `maskedTopics` proves that the source is new enough; otherwise send a Metadata request.
       const metadata =
         maskedTopics.length > 0
           ? undefined

@@ -32,10 +32,7 @@ export interface ArchiveOptions extends RemoteLogsOptions {
    * if they are smaller than `rangeBytes`.
    */
   readonly rangeMs: number;
-  /**
-   * `backup.retention.ms`: for how long new restore points may reuse uploads that still contain
-   * records which were since deleted from the log.
-   */
+  /** For how long new backups may still contain records that were deleted from the log (`backup.retention.ms`). */
   readonly refreshMs: number;
   /**
    * `remote.log.manager.copy.max.bytes.per.second`: limits a broker's uploads to the object store.

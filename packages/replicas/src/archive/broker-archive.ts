@@ -63,8 +63,8 @@ interface Led {
   /** Set while a run of retention on the uploaded records is pending. */
   expiry?: Expiry | undefined;
   /**
-   * The end offset of the uploaded records when this leader first saw that tiering is off for the
-   * topic. All replicas have the records from there on, on their own disks.
+   * Set when tiering is switched off: the offset at which the uploaded records ended then. Once the
+   * log start reaches it, the partition no longer depends on the object store.
    */
   localFrom?: number | undefined;
   readonly uploading: Loop;
@@ -72,7 +72,7 @@ interface Led {
   readonly checking: Loop;
 }
 
-/** Work on one partition that is repeated while it is due, with pauses after failures. */
+/** A recurring background job of one partition, such as uploading. It backs off after failures. */
 interface Loop {
   readonly uploader: Uploader;
   readonly isDue: () => boolean;
@@ -93,15 +93,9 @@ export class BrokerArchive implements BackgroundWork {
   /** The latest damage found in each partition's uploads, kept until the controller asks for it. */
   readonly #damage = new WeakMap<Partition, DamagedSpan>();
   readonly #led = new WeakMap<LeaderRole, Led>();
-  /**
-   * For each tiered partition that this broker follows, its local log start offset as last seen.
-   * When that offset changes, retention is applied at once.
-   */
+  /** The last seen local log start offset of each tiered follower. A change triggers retention at once. */
   readonly #followed = new WeakMap<Partition, number>();
-  /**
-   * The name of this cluster's folder in the object store (its "generation"), once an upload has
-   * checked that the folder is registered there. Later uploads skip that check.
-   */
+  /** The cluster's folder in the object store, once it has been validated. Later uploads skip the validation. */
   #registered = '';
   readonly #untilAllowed: (bytes: number) => Promise<void>;
   #timer: TimerHandle | undefined;
@@ -237,9 +231,9 @@ export class BrokerArchive implements BackgroundWork {
   }
 
   /**
-   * Stops local retention from deleting segments whose uploads have not been verified. When
-   * retention reports such segments through `kept`, their uploads are read back, and retention runs
-   * again.
+   * Returns the offset from which local retention must keep segments, as their uploads are not
+   * verified yet. If retention wanted to delete some, it calls `kept`, which starts the
+   * verification.
    */
   holdUnchecked(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
     const { checks, checking } = this.#of(partition);
@@ -253,8 +247,8 @@ export class BrokerArchive implements BackgroundWork {
   }
 
   /**
-   * Before a leader deletes the records below `offset`, no restore point may still need to upload
-   * from its log, and a tiered log's new start must be in the cluster metadata. Each call starts
+   * Prepares a leader to delete the records below `offset`. First a running backup gets to read the
+   * log; then a tiered log's new start offset is stored in the cluster metadata. Each call starts
    * one of these steps: await it and call again, until the result is undefined.
    */
   beforeDeleting(partition: Partition, offset: number): Promise<void> | undefined {
@@ -284,8 +278,8 @@ export class BrokerArchive implements BackgroundWork {
         this.#review(checking);
       }
       if (partition.follower === undefined || !partition.pointer.isTiered) continue;
-      // Apply retention as soon as the follower's log start has moved: a fast producer fills a
-      // small disk between two regular runs.
+      // Delete a follower's old segments as soon as its log start has moved. A fast producer could
+      // fill a small disk before the next periodic run of retention.
       if (this.#followed.get(partition) !== partition.localLogStartOffset)
         applyRetention(partition);
       this.#followed.set(partition, partition.localLogStartOffset);
@@ -326,8 +320,8 @@ export class BrokerArchive implements BackgroundWork {
     if (!uploader.leads || !partition.knowsLatest || partition.isHidden) return undefined;
     const { pointer, isTiered, logStartOffset } = partition;
     const isMarked = (): boolean => this.points.limitOf(partition) < Infinity;
-    // Start no archive job while a restore point is being made of this partition. Making it uploads
-    // the pending records anyway.
+    // Start no job while a backup (restore point) is waiting to read this partition. The backup
+    // uploads the pending records anyway.
     if (isMarked()) return undefined;
     if (pointer.seed !== undefined) return () => uploader.commit(() => ({ seed: undefined }));
     if (logStartOffset > partition.localLogStartOffset && logStartOffset <= partition.highWatermark)

@@ -29,8 +29,8 @@ const IMAGE_POLL_MS = 10;
 const IMAGE_WAIT_MS = 2000;
 const PARTITIONS_AT_ONCE = 4;
 /**
- * A restore point reads partitions at this rate, so that producers do not notice; faster if all
- * would take longer than `SPREAD_S`.
+ * A backup reads this many partitions per second, so that it does not slow down producers. The rate
+ * is raised if the backup would otherwise take more than `SPREAD_S` seconds.
  */
 const PARTITIONS_PER_S = 50;
 const SPREAD_S = 10;
@@ -75,7 +75,7 @@ interface EarlierTail extends PartitionBackup {
    */
   readonly version: number;
   readonly removedBelow: number;
-  /** When the first of its blocks was uploaded, on the monotonic clock. */
+  /** When the oldest data that this backup reuses was uploaded, on the monotonic clock. */
   readonly sinceMs: number;
 }
 
@@ -83,9 +83,9 @@ export class PointUploads {
   readonly #parts: ArchiveParts;
   readonly #uploaderOf: (partition: Partition) => Uploader;
   /**
-   * For each partition that this broker leads, the uploads of earlier restore points, which the
-   * next restore point may reuse. Up to two are kept: that of the latest attempt, and that of the
-   * last successful attempt before it.
+   * What earlier backups have uploaded of each partition, so that the next backup can reuse it. Up
+   * to two are kept: the latest backup, which may have failed, and the last successful one before
+   * it.
    */
   readonly #earlier = new WeakMap<Uploader, readonly EarlierTail[]>();
   #prepared = '';
@@ -98,16 +98,16 @@ export class PointUploads {
   }
 
   /**
-   * The offset that neither uploads nor compaction may pass until the running restore point has
-   * read the partition. Infinity if no point is waiting to read it.
+   * The partition's last stable offset at the time of the running backup, or Infinity if no backup
+   * is waiting to read the partition. Uploads and compaction must not pass this offset.
    */
   limitOf(partition: Partition): number {
     return this.#attempt?.marks.get(partition)?.stable ?? Infinity;
   }
 
   /**
-   * Call this before records of the partition are deleted. A running restore point then reads the
-   * partition at once, and fails if that takes too long.
+   * Lets a running backup read the partition now, before records are deleted from it. The wait is
+   * limited: if the read takes too long, the backup fails and the deletion proceeds.
    */
   async makeWay(partition: Partition): Promise<void> {
     const attempt = this.#attempt;
@@ -119,10 +119,7 @@ export class PointUploads {
     attempt.marks.delete(partition);
   }
 
-  /**
-   * Does all preparation for a restore point that may be slow or fail, so that the high watermarks
-   * are held only briefly.
-   */
+  /** The first step of a backup. Does the slow checks now, as the next step pauses all acknowledgements. */
   async prepare({ pointId, metadataIndex, allowPartial }: PointStep): Promise<void> {
     const { image, timers, catalog } = this.#parts;
     for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
@@ -173,10 +170,7 @@ export class PointUploads {
     }
   }
 
-  /**
-   * Ends the work on a restore point, by default the running one. The high watermarks that were
-   * frozen for it may advance again.
-   */
+  /** Ends this broker's work on a backup (restore point), and lets the paused high watermarks advance again. */
   cancel(pointId: string | undefined = this.#attempt?.id): void {
     if (pointId === this.#prepared) this.#prepared = '';
     if (pointId !== this.#attempt?.id) return;
@@ -191,9 +185,9 @@ export class PointUploads {
   }
 
   /**
-   * Returns the leader epoch, high watermark and last stable offset of each partition that this
-   * broker leads according to the metadata. Throws if the broker does not know yet which records of
-   * such a partition are committed, or leaves it out if `allowPartial`.
+   * Returns the leader epoch, high watermark and last stable offset of each partition led here. If
+   * a partition's high watermark is not reliable yet, as after an election, this throws. With
+   * `allowPartial`, it skips that partition instead.
    */
   #marks(allowPartial: boolean): Map<Partition, Mark> {
     const { image, table, localId } = this.#parts;
@@ -231,13 +225,13 @@ export class PointUploads {
     const { uploaded, removedBelow } = uploader;
     const { version } = partition.pointer;
     const { manifest, startOffset, endOffset: manifestEnd } = uploaded;
-    // Reuse earlier uploads only if their restore point is recorded in the cluster metadata. The
-    // objects of a failed attempt may be garbage collected.
+    // Reuse an earlier backup's uploads only if that backup is listed in the cluster metadata.
+    // Otherwise it has failed or expired, and its objects may be garbage collected.
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const nowMs = this.#parts.clock.monotonicMs();
-    // Limit the age of reused uploads. One object holds data of many partitions, so reusing a part
-    // of it also keeps records in the store that have since been deleted.
+    // Reuse an earlier backup's objects only up to a certain age. An object can only be deleted
+    // whole, so reusing any part of it also retains records that were since deleted from the logs.
     const isContinued =
       earlier?.version === version &&
       nowMs - earlier.sinceMs < this.#parts.options.refreshMs &&

@@ -30,9 +30,8 @@ export interface PointerCommitsDeps {
 export class PointerCommits {
   readonly #deps: PointerCommitsDeps;
   /**
-   * Proposed updates of archive pointers (which say what part of a partition is in the object
-   * store) that the controller has not yet been seen to accept or refuse. There is at most one per
-   * partition and leader epoch. The first entries are in flight.
+   * The updates that wait for the controller's decision. Each says which records of a partition are
+   * now in the object store. Those at the front of the queue are in flight.
    */
   readonly #queue: { readonly proposal: PointerProposal; readonly settled: () => void }[] = [];
   #closed = false;

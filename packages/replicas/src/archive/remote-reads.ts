@@ -60,8 +60,9 @@ export class RemoteReads {
     const { log, pointer, localLogStartOffset, logStartOffset, name } = partition;
     const isRemote = logStartOffset < localLogStartOffset;
     let found = await log.offsetForTimestamp(wanted, upTo);
-    // Local retention may have deleted segments during the local search. If the search of the
-    // object store would not cover them either, the client must retry.
+    // The lookup searches the local log, and the object store below `searchedBelow`. If local
+    // retention has just deleted records above that offset, both miss them, so the client must
+    // retry.
     const searchedBelow = isRemote
       ? Math.max(pointer.endOffset, localLogStartOffset)
       : localLogStartOffset;

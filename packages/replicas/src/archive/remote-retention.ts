@@ -16,10 +16,7 @@ const RANGES_MAX = 100_000;
 
 type Range = Pick<ManifestEntry, 'endOffset' | 'bytes' | 'endsMs'>;
 
-/**
- * The callbacks for one run of retention in the object store. The broker's `Retention` provides
- * them, because it knows which records consumer groups have yet to read.
- */
+/** Callbacks with which retention in the object store learns what groups still need, and reports deletions. */
 export interface Expiry {
   /**
    * Returns the records that retention must keep because consumer groups have not read them yet. It

@@ -1,4 +1,4 @@
-/** Updates the index of a partition's uploads after a mirror has truncated its log. Restore points keep theirs. */
+/** Removes records from a partition's index in the object store after a mirror has truncated them from the log. */
 import { rangeKey } from '@relevo/archive/keys';
 import { rewoundManifest } from '@relevo/archive/manifest-edits';
 import { failureOf, unavailable } from '@relevo/archive/objects';
@@ -39,8 +39,9 @@ export async function cutUploads(
       why: failureOf(error),
     });
   }
-  // If the manifest was lost, take the last uploaded epoch from the local log. With -1, the log
-  // would seem to diverge from the uploads, and be discarded.
+  // The epoch of the last uploaded record is unknown (-1) if the index of the uploads was lost.
+  // Take it from the local log, which would otherwise seem to diverge from the uploads and be
+  // discarded.
   if (uploaded.manifest && uploaded.lastEpoch === -1 && partition.isOpen)
     uploaded = { ...uploaded, lastEpoch: partition.epochAt(pointer.endOffset - 1) };
   await parts.propose({

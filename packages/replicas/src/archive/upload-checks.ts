@@ -1,7 +1,7 @@
 /**
- * Keeps a tiered log's records on the disks until the store has proved that it has them (invariant
- * B1). The leader reads the uploads of a segment back just before local retention deletes it, and
- * replaces damaged ones from its disk. Followers delete only what their leader has deleted.
+ * Verifies a tiered log's uploads before their local segments are deleted (invariant B1). The
+ * leader reads the uploads back from the object store, and replaces damaged ones from its disk.
+ * Followers delete only what their leader has deleted.
  */
 import { unavailable } from '@relevo/archive/objects';
 import { firstDamage } from '@relevo/archive/read-back';
@@ -18,7 +18,7 @@ const STEP_BYTES = 64 * 1024 * 1024;
 
 export interface UploadChecksDeps extends ArchiveParts {
   readonly applyRetention: (partition: Partition) => void;
-  /** The offset that uploads may not pass at the moment. */
+  /** Returns the offset up to which the partition's records may currently be uploaded. */
   readonly uploadLimitOf: (partition: Partition) => number;
   readonly reportDamage: (partition: Partition, damage: CheckedSpan) => void;
 }
@@ -49,7 +49,7 @@ export class UploadChecks {
     return this.damage !== undefined || this.#wantedTo() > partition.localLogStartOffset;
   }
 
-  /** Repairs known damage, or else checks the next segments and lets retention delete them. */
+  /** Verifies the next uploads, so that their local segments can be deleted. Repairs any known damage instead. */
   run(): Promise<void> {
     return this.#turns.run(() => {
       this.#uploader.checkLeads();
@@ -62,8 +62,7 @@ export class UploadChecks {
     this.#damage ??= problem;
     return this.#turns.run(() => {
       this.#uploader.checkLeads();
-      // Set it again: a repair that ran meanwhile has cleared the field, but may have missed
-      // `problem`.
+      // Set `#damage` again: another repair may have cleared it while this one was queued.
       this.#damage ??= problem;
       return this.#repair();
     });
@@ -73,13 +72,13 @@ export class UploadChecks {
     const { partition } = this.#uploader;
     const { image, catalog } = this.#deps;
     const generation = image().archive?.generation;
-    // Check that the object store was not emptied or replaced. New uploads to it would read back
-    // fine, but be abandoned when the operator resets the archive.
+    // Check that the object store was not emptied or replaced. The operator would then have to
+    // reset the archive, which discards even intact uploads, so the local segments must stay.
     await catalog.checkRegistered(generation ?? 'none');
     this.#uploader.checkLeads();
     const end = this.#wantedTo();
     const damage = await this.#check(partition.localLogStartOffset, end);
-    // If the archive was reset meanwhile, the verified objects are no longer in use.
+    // If the operator has reset the archive meanwhile, the uploads just verified are discarded.
     if (generation !== image().archive?.generation) return;
     this.#damage ??= damage?.problem;
     if (this.damage !== undefined) return;
@@ -106,14 +105,15 @@ export class UploadChecks {
     if (problem !== undefined)
       await this.#uploadAgain({ startOffset: Infinity, endOffset: Infinity, bytes: 0, problem });
     await uploader.exclusively(() => uploader.dropLostProducers());
-    // The damaged object may have begun before the records on the disk.
+    // Report damage just below the local log start: the disk no longer has the records to repair
+    // it.
     const lost = await this.#check(start - 1, start);
     if (lost) reportDamage(partition, lost);
     this.#damage = undefined;
     uploader.lostManifest = undefined;
   }
 
-  /** Uploads a damaged offset range again. A range past the uploaded end means that the manifest is damaged. */
+  /** Replaces a damaged offset range in the object store with the records from the local log. */
   #uploadAgain({ startOffset, endOffset, problem: why }: CheckedSpan): Promise<void> {
     const uploader = this.#uploader;
     const { partition } = uploader;

@@ -1,7 +1,7 @@
 /**
- * Rids a partition's uploads of deleted records, within `refreshMs`. Uploads never change, so
- * they would otherwise keep two kinds for ever: what compaction has removed from the log, and the
- * deleted beginning of the oldest range.
+ * Periodically rewrites a partition's data in the object store, to purge deleted records within
+ * `backup.retention.ms`. Objects are immutable, so they would otherwise keep records that
+ * compaction has removed, and the oldest object would keep records below the log start.
  */
 import { firstOffsetOf } from '@relevo/archive/keys';
 import { isLost } from '@relevo/archive/objects';
@@ -14,11 +14,11 @@ import type { Uploader } from './uploader.ts';
 export class UploadRefresh {
   readonly #uploader: Uploader;
   readonly #parts: UploadChecksDeps;
-  /** The wall time at which the uploads last had no deleted records, as far as this leader knows. */
+  /** The wall time at which deleted records were last purged from the partition's data in the object store. */
   #cleanMs = 0;
-  /** The end offset of the oldest upload, as last read. A damage report covers the offsets up to here. */
+  /** The end offset of the partition's oldest upload. After a failed read, the search for damage stops there. */
   #firstRangeEnd = 0;
-  /** The share of `refreshMs` that this partition waits, so that not all upload at the same time. */
+  /** A jitter factor between 0.75 and 1 for the interval, so that partitions do not all upload at once. */
   readonly #share: number;
 
   constructor(uploader: Uploader, parts: UploadChecksDeps) {
@@ -37,7 +37,7 @@ export class UploadRefresh {
     return logStartOffset > 0 || this.#mayHoldCompacted ? this.#leftMs(this.#cleanMs) : Infinity;
   }
 
-  /** Call it within `Uploader.exclusively`. */
+  /** Purges deleted records from the partition's uploads. The caller must hold the `Uploader.exclusively` lock. */
   async run(): Promise<void> {
     const { clock, reportDamage } = this.#parts;
     const beganMs = clock.wallMs();
@@ -56,12 +56,12 @@ export class UploadRefresh {
     }
   }
 
-  /** Removes deleted records from the uploads. If that was done recently, only returns when it was done. */
+  /** Purges deleted records from the uploads. If the last purge was recent, just returns its wall time. */
   async #refresh(): Promise<number | undefined> {
     const uploader = this.#uploader;
     const { remote } = this.#parts;
     const { partition } = uploader;
-    // Use the real log start: a backup's stored start offset lags, as it moves by whole uploads.
+    // Use the log's own start offset. The one stored for the uploads may lag behind it.
     const pointer = {
       ...partition.pointer,
       ...startingAt(partition.pointer, partition.logStartOffset),
@@ -71,8 +71,8 @@ export class UploadRefresh {
     const first = await remote.ranges(pointer).next();
     uploader.checkLeads();
     this.#firstRangeEnd = first.done === true ? 0 : first.value.endOffset;
-    // The manifest may be stored in one object with old records, and so keep them after their
-    // deletion. The object's key tells the first offset in it.
+    // The manifest (the index of the uploads) may share an object with deleted records, which keeps
+    // them in the store. The object's key contains the offset of its first record.
     const rootFrom = pointer.manifest ? firstOffsetOf(pointer.manifest.key) : Infinity;
     if (this.#mayHoldCompacted) await uploader.startOver();
     else if (
@@ -91,8 +91,8 @@ export class UploadRefresh {
   }
 
   /**
-   * The time until deleted records must be removed from the uploads again, if that was last done at
-   * `wallMs`. A future `wallMs` comes from a wrong clock, and must not extend the wait.
+   * Returns the time until the next purge of deleted records, given that the last was at `wallMs`.
+   * `Math.abs` keeps a future timestamp, from a wrong clock, from postponing the purge.
    */
   #leftMs(wallMs: number): number {
     const { clock, options } = this.#parts;

@@ -64,7 +64,7 @@ export class Uploader {
    */
   #isTiering = false;
   #uploadsTo = Infinity;
-  /** Caches the batch boundary at or below `partition.rewindFloor`, the offset that uploads must not pass. */
+  /** Caches the `offset` that uploads must not pass, and the nearest batch `boundary` at or below it. */
   #floor = { offset: 0, boundary: 0 };
   /** The time since which records have been waiting for their upload to the object store. */
   #waitingSinceMs: number | undefined;
@@ -183,8 +183,8 @@ export class Uploader {
     let rangesLeft = this.#parts.roundTripMs ? DISTANT_RANGES_PER_COMMIT : 1;
     this.#uploadsTo = upTo;
     try {
-      // Upload the whole compacted part of the log before recording the upload in the metadata. A
-      // backup that ends inside that part could not be continued later.
+      // Upload the whole compacted part of the log in one go. If the backup stopped inside that
+      // part, it could miss tombstones that compaction removes before the next upload.
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
       while (
         after.endOffset < Math.min(upTo, this.#compactedBelow()) ||
@@ -206,7 +206,7 @@ export class Uploader {
     this.#waitingSinceMs = undefined;
   }
 
-  /** Forgets the backup of a log that is whole on the disk, so that it is uploaded again. */
+  /** Discards the partition's uploads, so that they are made anew. Does nothing if they hold tiered records. */
   startOver(): Promise<void> {
     return this.commit((now) => (hasRemotePart(now) ? undefined : nothingAt(0)));
   }
@@ -221,7 +221,8 @@ export class Uploader {
     const scope = this.#scope;
     const { pointer, log } = this.partition;
     const root = await truncatedRoot(objects, pointer, damaged.startOffset, clock.wallMs());
-    // Keep the later uploads, unless compaction may have moved the local batch boundaries.
+    // Keep the uploads that follow the damaged range, unless the log was compacted there. Its
+    // batches might then no longer end where those uploads begin.
     const rest =
       damaged.startOffset < log.gapsBelow
         ? undefined
@@ -239,7 +240,10 @@ export class Uploader {
     await this.#replace(pointer, after, scope);
   }
 
-  /** Removes a lost producer snapshot from the manifest, so that restores work. Call it within `exclusively`. */
+  /**
+   * If the uploaded producer state snapshot is missing or damaged, removes the reference to it,
+   * which would make restores fail. The caller must hold the `exclusively` lock.
+   */
   async dropLostProducers(): Promise<void> {
     const { objects, put } = this.#parts;
     const scope = this.#scope;
@@ -383,7 +387,10 @@ export class Uploader {
     );
   }
 
-  /** Uploads the records that follow `before`. They are added to the manifest `edited`, or else the stored one. */
+  /**
+   * Uploads the next records as one object, starting at `before.endOffset`, and adds it to the
+   * manifest (the index of the uploads). `edited` is a manifest to use instead of the stored one.
+   */
   async #addRange(
     before: Uploaded,
     upTo: number,

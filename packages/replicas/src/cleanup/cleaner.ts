@@ -74,7 +74,7 @@ export class Cleaner implements BackgroundWork {
   readonly #options: CleanerOptions;
   /** When to compact a log again whose last compaction has failed, on the monotonic clock. */
   readonly #retries = new WeakMap<PartitionLog, number>();
-  /** The offset up to which a log must be compacted, however little of it is new. */
+  /** For each log, the offset up to which compaction was explicitly requested, regardless of the dirty ratio. */
   readonly #demanded = new WeakMap<PartitionLog, Offset>();
   /** The share of each log that was not compacted when the cleaner last looked at it. */
   readonly #dirtyShares = new WeakMap<PartitionLog, number>();
@@ -94,10 +94,7 @@ export class Cleaner implements BackgroundWork {
     this.#after(this.#options.intervalMs);
   }
 
-  /**
-   * Has the log compacted up to `upTo` as soon as possible. If its last pass has failed, the next
-   * one follows within `retryMs`.
-   */
+  /** Requests compaction up to the offset `upTo` soon. Shortens any backoff after a failure to `retryMs`. */
   demand(log: PartitionLog, upTo: Offset, retryMs: number): void {
     this.#demanded.set(log, upTo);
     const latestMs = this.#deps.clock.monotonicMs() + retryMs;
@@ -235,7 +232,7 @@ export class Cleaner implements BackgroundWork {
         return;
       }
     }
-    // The pass has moved the time at which tombstones expire.
+    // Compaction changes when the log's tombstones expire, so its next cleanup must be rescheduled.
     partition.wake();
     this.#isCompacting = false;
     this.#after(0);

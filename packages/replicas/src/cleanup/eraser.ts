@@ -1,6 +1,6 @@
 /**
- * Keeps `erasure.deadline.ms` on this broker's disk; see docs/erasure.md. Each of these tasks begins
- * twenty times per deadline, and is tried in every round until it is complete:
+ * Erases deleted and expired records from this broker's disk within `erasure.deadline.ms`; see
+ * docs/erasure.md. Each task starts twenty times in that period, and is retried until it succeeds:
  *
  *     expiry        a leader moves its log start past the expired batches (`record-expiry.ts`)
  *     rewrite       a replica erases the records below its log start (`log-erasure.ts` in the log)
@@ -8,9 +8,9 @@
  *     journal       the journal's present files are deleted
  *     leftovers     the directories of deleted topics are removed
  *
- * A complete task has erased all that was due when it began. If that was more than a quarter of the
- * deadline ago, the task is reported as a hold, whatever the cause. Nothing is stored: after a start
- * all tasks count as overdue until they are complete.
+ * A successful run has erased all that was due when it began. If that was more than a quarter of
+ * the deadline ago, the task is reported as overdue. Nothing is stored, so after a restart each
+ * task counts as overdue until it has succeeded once.
  */
 import { rateLimit } from '@relevo/archive/rate-limit';
 import { ApiError } from '@relevo/base/errors';
@@ -50,7 +50,7 @@ const BEHIND: Obstacle = {
 export interface EraserOptions {
   /** `erasure.deadline.ms`; -1 if it is off. */
   readonly deadlineMs: number;
-  /** Limits what the eraser reads. */
+  /** The rate limit for reading logs in order to erase deleted and expired records. */
   readonly bytesPerSecond: number;
 }
 
@@ -67,7 +67,7 @@ export interface EraserDeps extends Omit<RecordExpiryDeps, 'pace'> {
 }
 
 interface Task {
-  /** When the last complete run of the task began, on the monotonic clock. */
+  /** When the task's last successful run began, on the monotonic clock. All that was due by then is erased. */
   cleanMs: number;
   /** The run in progress. Its target offset is fixed at the start, so that it ends even if the log grows. */
   run?: { readonly beganMs: number; readonly target: number } | undefined;
@@ -78,7 +78,7 @@ interface Replica {
   readonly partition: Partition;
   readonly log: PartitionLog;
   readonly tasks: Record<'expiry' | 'late' | 'rewrite' | 'compaction', Task>;
-  /** The leadership that `expiry` belongs to. */
+  /** The replica's leader state when `expiry` was created. `expiry` is replaced when the leadership changes. */
   leader: Partition['leader'];
   expiry: RecordExpiry;
 }
@@ -92,7 +92,7 @@ export class Eraser implements BackgroundWork {
   readonly #journal: Task = { cleanMs: -Infinity };
   readonly #leftovers: Task = { cleanMs: -Infinity };
   readonly #checkpoint: Task = { cleanMs: -Infinity };
-  /** When the eraser last began to go through all logs. A log that it has not seen yet is newer than this. */
+  /** When the latest pass over all logs began, on the monotonic clock. */
   #roundMs = -Infinity;
   #scheduledFor = -1;
   #timer: TimerHandle | undefined;
@@ -110,13 +110,13 @@ export class Eraser implements BackgroundWork {
     this.#options = options;
   }
 
-  /** The deadline that this broker keeps; -1 if it keeps none. */
+  /** The time within which deleted records must be gone from the disk (`erasure.deadline.ms`); -1 if disabled. */
   get deadlineMs(): number {
     const hasLevel = levelOf(this.#deps.image().features, METADATA_VERSION) >= ERASURE_LEVEL;
     return hasLevel && !this.#closed ? this.#options.deadlineMs : -1;
   }
 
-  /** Starts, stops or adjusts the rounds. Call it at the start, and after each change of the image. */
+  /** Starts or stops the periodic erasure as needed. Call it at startup and after each metadata change. */
   review(): void {
     if (this.#scheduledFor !== this.deadlineMs) this.#schedule();
   }
@@ -137,7 +137,7 @@ export class Eraser implements BackgroundWork {
     return dueMs - this.#deps.clock.monotonicMs();
   }
 
-  /** Describes what may keep records on this broker's disk beyond the deadline. */
+  /** Lists the reasons why deleted records may stay on this broker's disk longer than `erasure.deadline.ms`. */
   holds(): string[] {
     if (this.deadlineMs < 0) return [];
     const { clock, table } = this.#deps;
@@ -216,8 +216,8 @@ export class Eraser implements BackgroundWork {
       replica.expiry = new RecordExpiry(partition, this.#deps);
       this.#begin(replica.tasks.expiry);
     }
-    // Scan for out-of-order timestamps on every visit, while new records are still in the page
-    // cache.
+    // Look for records with out-of-order timestamps in every pass. That reads all new records,
+    // which is cheapest while they are still in the page cache.
     this.#begin(replica.tasks.late);
     return replica;
   }

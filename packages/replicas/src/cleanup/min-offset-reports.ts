@@ -96,7 +96,7 @@ export class MinOffsetReports {
     return minOffsets[name];
   }
 
-  /** Forgets the committed offsets of a partition that goes idle. It gets no reports, so would miss new groups. */
+  /** Forgets the group offsets of a partition that goes idle: coordinators stop reporting, so they go stale. */
   activityChanged({ isAwake, leader }: Partition): void {
     if (!isAwake && leader !== undefined) this.#minOffsets.delete(leader);
   }
@@ -112,7 +112,10 @@ export class MinOffsetReports {
     return { listsWanted: true, wanted: [...byTopic.values()] };
   }
 
-  /** Stores a broker's lowest committed offsets. An empty request asks which partitions to report on. */
+  /**
+   * Stores the lowest committed offsets that a group coordinator reports. If the request has no
+   * topics, returns the partitions for which this broker wants such reports.
+   */
   report(request: ReportFloorsRequest): ReportFloorsResponse {
     check(request);
     if (request.topics.length === 0) return this.#wanted();

@@ -1,7 +1,7 @@
 /**
- * Applies `retention.ms` batch by batch, for `eraser.ts`. Ordinary retention waits until a whole
- * segment or upload has expired. Here the leader moves the log start past the expired batches, and
- * finds the deleted or expired records that this does not reach.
+ * Applies `retention.ms` batch by batch, to meet `erasure.deadline.ms`. Ordinary retention waits
+ * until a whole segment has expired. Here the leader moves the log start past each expired batch,
+ * and reports expired records that it cannot delete because unexpired ones precede them.
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -45,8 +45,8 @@ export class RecordExpiry {
   /** Whether the scan has reached the high watermark once. Until then, any record may be overdue. */
   #hasCaughtUp = false;
   /**
-   * Offset ranges with out-of-order records, which expire well before an earlier record or one in
-   * the same batch. The list ascends in both `endOffset` and `oldestMs`.
+   * Offset ranges with records whose timestamps are much older than those of preceding records, so
+   * that they cannot be deleted on time. Sorted by both `endOffset` and `oldestMs`.
    */
   #late: { endOffset: number; readonly oldestMs: number }[] = [];
 
@@ -55,7 +55,7 @@ export class RecordExpiry {
     this.#deps = deps;
   }
 
-  /** Deletes the expired batches at the log start. Records may outlive their expiry by `graceMs`. */
+  /** Deletes the expired batches at the start of the log. Returns the reason if some must stay. */
   async expire(graceMs: number): Promise<Obstacle | undefined> {
     const partition = this.#partition;
     const { clock, retention } = this.#deps;
@@ -93,8 +93,8 @@ export class RecordExpiry {
   }
 
   /**
-   * Looks for records that expired more than `graceMs` ago, but lie behind younger ones. No index
-   * shows them, so each record is read once, also from the object store. A call reads until
+   * Looks for records that expired over `graceMs` ago, but cannot be deleted because unexpired
+   * records precede them. That takes a scan of the whole log. Each call continues the scan until
    * the monotonic time `untilMs`.
    */
   async findLate(graceMs: number, untilMs: number): Promise<Obstacle | undefined> {

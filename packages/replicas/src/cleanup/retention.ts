@@ -70,7 +70,7 @@ export class Retention implements BackgroundWork {
     this.#deps = deps;
   }
 
-  /** Applies retention over several turns. If disk space is low, includes idle tiered and restored logs. */
+  /** Starts a retention pass. If disk space is low, it also wakes idle logs that may be able to free some. */
   run(): void {
     const { table, space, clock } = this.#deps;
     if (space.isLow)
@@ -88,7 +88,7 @@ export class Retention implements BackgroundWork {
     const nowMs = this.#deps.clock.wallMs();
     const localMs = isTiered ? log.retentionDueInMs(nowMs, localRetention(settings)) : Infinity;
     const pausedMs = partition.retentionPausedUntilMs - nowMs;
-    // During a pause, retention still expires producers and removes what is below the log start.
+    // Even paused retention must expire producer ids, and delete segments below the log start.
     const restMs = pausedMs > 0 ? log.retentionDueInMs(nowMs, UNLIMITED) : Infinity;
     return Math.min(Math.max(log.retentionDueInMs(nowMs), pausedMs), restMs, localMs);
   }
@@ -242,8 +242,8 @@ export class Retention implements BackgroundWork {
   #deleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
     role.boundsMoved();
     if (hold === undefined || hold.from >= partition.logStartOffset) this.#gaveUp.delete(role);
-    // Log that retention has deleted records that a group still needs. Skip that for the delayed
-    // records of share groups, whose loss the share partition reports itself.
+    // Log that retention has deleted records that a group still needs. `yieldsToSize` is set if
+    // they were a share group's delayed jobs, whose loss is reported elsewhere.
     else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);
   }
 

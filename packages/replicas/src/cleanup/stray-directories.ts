@@ -67,7 +67,7 @@ export class StrayDirectories {
     this.#scanIn(SCAN_INTERVAL_MS);
   }
 
-  /** Ends the delay of the directories that are waiting for their removal. */
+  /** Removes the leftover directories of deleted topics now, without the usual grace period. */
   removeNow(): void {
     for (const name of this.#due.keys()) this.#due.set(name, this.#deps.clock.monotonicMs());
     this.#scanIn(0);
@@ -154,7 +154,6 @@ export class StrayDirectories {
     const facts = { directory: `${directory.root}/${stray.directory}`, topicId: stray.topicId };
     const what = stray.isIncomplete ? 'that was never completed' : 'of a deleted topic';
     try {
-      // The deletion of the topic was confirmed above, and cannot be undone.
       if (await directory.removeLeftover(stray)) {
         logger.info(`removed a directory ${what}`, facts);
       }

@@ -185,8 +185,8 @@ export class UnplacedLogs {
   forget(name: string): void {
     const { directory, logger } = this.#deps;
     directory.forget(name).catch((error: unknown) => {
-      // The data directory's lists on disk still name the deleted log. After a restart it therefore
-      // counts as lost, and is cleaned up again.
+      // A warning is enough. The deleted log stays listed on disk, so the next startup finds it
+      // missing and repeats this cleanup.
       logger.warn(
         'could not remove a deleted log from the lists in the data directory (durable-logs, failed-logs)',
         { partition: name, why: messageOf(error) },

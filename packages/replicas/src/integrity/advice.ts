@@ -82,10 +82,7 @@ const WAIT_WARNINGS: Readonly<Record<WaitNews, { event: string; do: string }>> =
   },
 };
 
-/**
- * Logs one warning for all named partitions, whose new leaders have waited long for absent
- * replicas. Does nothing if there are none.
- */
+/** Warns that the new leaders of these partitions had to wait for offline replicas that may have more records. */
 export function warnOfWait(logger: Logger, news: WaitNews, names: readonly string[]): void {
   if (names.length === 0) return;
   const { event, do: advice } = WAIT_WARNINGS[news];

@@ -51,7 +51,7 @@ export interface ReceiptReaderDeps {
   readonly pause: () => Promise<void>;
 }
 
-/** A batch, and what the replica knew about it when it was read. */
+/** A batch whose records are being compared with produce receipts, and its commit status when it was read. */
 interface OpenBatch extends Pick<ReceiptCheck, 'committed' | 'aborted'> {
   readonly partition: Partition;
   readonly header: BatchHeader;
@@ -143,8 +143,8 @@ export class ReceiptReader {
       batch.hasRecord = cursor.next();
     }
     if (!batch.hasRecord || cursor.offset > claim.offset) return { state: 'COMPACTED' };
-    // Each comparison counts towards the rate limit, because a request may name one large record
-    // many times.
+    // Charge the record's size to the rate limit even if its batch was already loaded. A request
+    // could ask for the checksum of one large record many times.
     this.bytes += cursor.end - cursor.start;
     const isEqual = recordCrcOf(cursor, this.#deps.crc32c) === claim.recordCrc;
     if (header.isControl || !isEqual) {

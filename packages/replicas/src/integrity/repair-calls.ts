@@ -16,8 +16,8 @@ const DEADLINE_MS = 5_000;
 const READS_MAX = 16;
 
 /**
- * The route that serves batches for the repair of another replica. Any open replica answers,
- * whatever its role: the caller checks the leader epochs.
+ * The RPC with which another broker reads batches to repair its damaged log. Followers answer it
+ * too; the caller uses the batches' leader epochs to check that they belong in its log.
  */
 export function repairRoute(table: PartitionTable): Route {
   let reads = 0;

@@ -24,8 +24,8 @@ import { logCannotCopy, logKeptInUse } from './advice.ts';
 const PAUSE_MIN_MS = 100;
 const PAUSE_MAX_MS = 5_000;
 /**
- * A leader resigns if the repair of its log takes longer than this. It does not do so at once: as a
- * follower it may have to truncate its log, which fails in a damaged segment.
+ * A leader resigns if repairing its log takes longer than this. It tries the repair first because,
+ * as a follower, it might have to truncate its log, which fails in a damaged segment.
  */
 const HAND_OVER_MS = 500;
 /**
@@ -91,7 +91,7 @@ export class Repairs {
     return true;
   }
 
-  /** Takes a partly damaged log offline, unless it is being repaired or cannot be replaced. */
+  /** Takes a damaged log offline, unless it is being repaired or the partition cannot do without this replica. */
   review(partition: Partition): void {
     const damage = partition.isDamagedInPart ? partition.log.damage : undefined;
     if (damage !== undefined && !this.damageFound(partition, damage)) partition.log.giveUp();

@@ -144,7 +144,7 @@ export class Scrubber implements BackgroundWork {
     }
   }
 
-  /** The logs that are due, the longest overdue last. */
+  /** Returns the logs that are due for an integrity check, sorted so that the most overdue one is last. */
   #look(): PartitionLog[] {
     const nowMs = this.#deps.clock.monotonicMs();
     const due: { readonly log: PartitionLog; readonly dueMs: number }[] = [];

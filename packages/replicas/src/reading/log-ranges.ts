@@ -116,7 +116,7 @@ export class RemoteRange implements LogRange {
     const copy = allocate ? allocate(cached.length) : new Uint8Array(cached.length);
     if (copy === undefined) return { kind: 'noMemory' };
     copy.set(cached);
-    // A tiered topic has empty batches if it was compacted earlier.
+    // Even a tiered topic can have batches without records, if it used to be a compacted topic.
     const batches = skipsEmpty
       ? withoutEmpty(copy, { skipsEmpty, end, read: () => undefined })
       : copy;
@@ -139,10 +139,7 @@ const withLocalAborts = (
   aborted: upTo === 'stable' ? abortedIn(partition, offset, batches) : NONE_ABORTED,
 });
 
-/**
- * Lists the aborted transactions that overlap `batches`, which were just read from the log. A
- * transaction that was aborted during that read begins after these batches, so it is not listed.
- */
+/** Lists the aborted transactions that overlap `batches`, which were read from offset `from` on. */
 function abortedIn(
   { log }: Partition,
   from: number,

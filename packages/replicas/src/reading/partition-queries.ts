@@ -1,4 +1,4 @@
-/** Answers questions about partitions that return no records: their offsets, leader epochs and producers. */
+/** Looks up the offsets, leader epochs and producers of partitions. */
 import { untilLoaded } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
@@ -231,7 +231,7 @@ async function endOfEpoch(
   assertKnowsLatest(partition);
   if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };
   return untilLoaded(() => {
-    // Check again after each wait for the object store: the replica may be gone.
+    // Check again: this broker may have stopped leading while it waited for the object store.
     assertKnowsLatest(partition);
     return remote.endOfEpoch(partition, asked as LeaderEpoch);
   });

@@ -7,7 +7,7 @@
  *     2. Where are the bytes?       at a follower near the client, or in the remote or the local range
  *     3. Read them.                 `LogRange`
  *
- * It ends with an outcome or with a `Retry`. A read from memory creates no promise.
+ * An attempt returns the result for the client, or a `Retry`. Reads from memory are synchronous.
  */
 import { Loading } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
@@ -46,10 +46,7 @@ interface Attempt {
   readonly lastStableOffset: Offset;
 }
 
-/**
- * The result of a partition read that must be repeated with `options`: at once, or when the load
- * from the object store in `after` is done.
- */
+/** Says that a read must be repeated with new `options`. If `after` is set, wait for that download first. */
 interface Retry {
   readonly kind: 'retry';
   readonly options: ReadOptions;
@@ -171,9 +168,9 @@ export class PartitionReader {
       case 'movedToStore':
         return { kind: 'retry', options };
       case 'onlyEmpty': {
-        // The read found only empty batches, so it is retried after them. A leader drops the
-        // client's zone (rack), so that it does not redirect the client to a follower on the basis
-        // of an offset that the client never asked for.
+        // The read found only batches without records, so continue after them. A leader omits the
+        // client's rack (`zone`) from the retry. Otherwise it might redirect the client to a
+        // follower that has `nextOffset`, but not the offset that the client asked for.
         const zone = attempt.isAtFollower ? options.zone : undefined;
         return {
           kind: 'retry',
@@ -200,7 +197,7 @@ export class PartitionReader {
     return this.#decline(attempt, refused(cause));
   }
 
-  /** Ends a read without records. Only a leader gives the reason; a follower sends the client to the leader. */
+  /** Refuses a read. A leader returns `reason`; a follower returns "not leader", so the client asks the leader. */
   #decline(
     { at, options, partition, isAtFollower }: Omit<Attempt, 'highWatermark' | 'lastStableOffset'>,
     reason: Exclude<ReadOutcome, ReadRecords>,

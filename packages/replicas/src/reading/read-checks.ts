@@ -1,8 +1,8 @@
 /**
- * Decides whether this replica may answer a read (invariants P7 and P8). A leader needs a valid
- * or extended lease. To answer about the ends of its log ("latest", "out of range",
- * "diverging"), it must also be certain that no other leader was elected: see `Lease`. A follower
- * returns only records, never such answers: see `follower-reads.ts`.
+ * Decides whether this replica may answer a read (invariants P7 and P8). A leader must have been
+ * confirmed recently by the controller or its followers: see `Lease`. To report the latest offset,
+ * an offset out of range or a diverging epoch, it must also be certain that no other leader was
+ * elected. A follower never reports those, and only returns records: see `follower-reads.ts`.
  */
 import { Loading } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
@@ -111,7 +111,8 @@ export class ReadChecks {
     const { logStartOffset, logEndOffset, name } = partition;
     if (offset >= logStartOffset && offset <= logEndOffset) return;
     if (!this.isCertain || !partition.knowsLatest) {
-      // Renew the lease for the client's next attempt.
+      // Ask the controller to confirm this broker, so that the client's retry gets a definite
+      // answer.
       void this.#deps.lease.untilCertain();
       const message =
         `this broker has no offset ${offset} of ${name}, but its log may be outdated: it has just become ` +
@@ -164,10 +165,7 @@ export function assertKnowsLatest({ knowsLatest, name }: Partition): void {
   throw new ApiError('OFFSET_NOT_AVAILABLE', message);
 }
 
-/**
- * Wraps a refusal as the outcome of a read. The checks refuse every partition that this broker
- * lacks, so `refusal` is undefined only through a bug.
- */
+/** Converts a refusal into a read result. A missing refusal is a bug, and gives UNKNOWN_SERVER_ERROR. */
 export const refused = (refusal: Refusal | undefined): ReadRefusal => ({
   kind: 'refused',
   code: refusal?.code ?? 'UNKNOWN_SERVER_ERROR',

@@ -60,9 +60,9 @@ type Questions = Map<LeaderReplica, Partition>;
  * answers. One request runs at a time; partitions that are added meanwhile share the next one.
  */
 export class EpochWitness {
-  /** When the last call that has confirmed a leadership was sent. */
+  /** For each partition leader here: the send time of the last request in which the peer confirmed its epoch. */
   readonly confirmedMs: WeakMap<LeaderReplica, number> = new WeakMap();
-  /** The leaderships for which the broker knows a later epoch. */
+  /** The partition leaders on this broker that were replaced: the peer has reported a newer leader epoch. */
   readonly outdated: WeakSet<LeaderReplica> = new WeakSet();
   readonly #id: BrokerId;
   readonly #deps: EpochCallsDeps;
@@ -78,7 +78,7 @@ export class EpochWitness {
     this.#deps = deps;
   }
 
-  /** Adds the partition to the next request. Resolves with the leaders whose epochs the response confirms. */
+  /** Asks the peer, in the next batched request, to confirm this leader's epoch. Returns all confirmed leaders. */
   ask(partition: Partition, replica: LeaderReplica): Promise<ReadonlySet<LeaderReplica>> {
     if (this.#questions.size === 0) this.#lastCall = this.#callAfter(this.#lastCall);
     this.#questions.set(replica, partition);
@@ -110,7 +110,7 @@ export class EpochWitness {
     return confirmed;
   }
 
-  /** Resolves with undefined if the broker does not answer, or is too old to know the call. */
+  /** Asks the peer to confirm leader epochs. Resolves with undefined if it is unreachable or lacks this RPC. */
   async #send(byTopic: ReadonlyMap<string, Questions>): Promise<ConfirmEpochsResponse | undefined> {
     const { clusterId, image, transport } = this.#deps;
     const address = image().brokers.get(this.#id)?.peerAddress;

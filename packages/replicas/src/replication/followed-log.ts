@@ -30,7 +30,7 @@ export interface FollowedLogDeps extends FollowerOutboxDeps {
   readonly metrics: PartitionMetrics;
 }
 
-/** The members of `LeaderLink` that its logs use. */
+/** The connection to the partition's leader: the subset of `LeaderLink` that is needed here. */
 interface Link {
   readonly leaderId: BrokerId;
   readonly deps: FollowedLogDeps;
@@ -49,7 +49,7 @@ export class FollowedLog {
   /** The number that identifies this subscription on the current stream; 0 if not subscribed. */
   handle = 0;
   readonly #link: Link;
-  /** The leader's local log start, as it has last sent it. */
+  /** The leader's local log start offset, from its latest message. */
   #leaderStart: Offset;
   /** The last append or sync failed because the disk is full, and this was logged. */
   #isDiskFull = false;
@@ -73,7 +73,7 @@ export class FollowedLog {
     this.role.replica.detach(this.#link.deps.clock.monotonicMs());
   }
 
-  /** More of the partition's log is durable. */
+  /** Called after an fsync of the follower's log. Reports the new durable end offset to the leader. */
   synced(): void {
     const { partition } = this;
     const { replica } = this.role;
@@ -90,10 +90,10 @@ export class FollowedLog {
     }
   }
 
-  /** Verifies the files that an idle log has closed, before the follower reports its end offset to the leader. */
+  /** Checks that a long-idle log's files are still intact, before its end offset is reported to the leader. */
   #checkFiles(): void {
     const { partition, role } = this;
-    // The partition may have a new role by then, and so another `FollowedLog`.
+    // Look the partition up again afterwards: a leader change may have replaced this object.
     partition.log.make().then(
       () => this.#link.find(partition)?.synced(),
       (error: unknown) => {
@@ -106,9 +106,8 @@ export class FollowedLog {
   }
 
   /**
-   * Handles a sync that found the disk full: unsubscribes, and retries later. This cannot be left
-   * to the next refused append, which may never come because the producers wait for the unsynced
-   * batches.
+   * Handles an fsync that failed on a full disk: unsubscribes from the leader, and retries later.
+   * Otherwise the leader and its producers would keep waiting for this follower's acknowledgement.
    */
   syncRefused(error: LogError): void {
     if (this.role.replica.phase !== 'following') return;
@@ -216,8 +215,8 @@ export class FollowedLog {
       try {
         appendFromLeader(log, part.batches, this.#link.deps.clock.wallMs(), leaderEpoch);
       } finally {
-        // Drop the batch ages that were sent for offsets past the log end. After a leader change,
-        // those offsets may hold different batches.
+        // The leader sends each batch's age, for producer id expiry. Drop the ages of batches that
+        // were not appended: after a leader change, other batches may get their offsets.
         if (part.ages.length > 0) log.producers.history?.truncateTo(log.logEndOffset);
       }
       partition.groupCommit.request();
@@ -266,7 +265,7 @@ export class FollowedLog {
         return;
       case 'sync':
         this.#link.outbox.dropAcknowledgement(this);
-        // Calls `synced` once the whole log is durable, possibly at once.
+        // Request an fsync. It calls `this.synced()` once the log is durable, possibly at once.
         partition.groupCommit.request();
         return;
       case 'subscribe':

@@ -16,7 +16,7 @@ import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { LogStarts } from './log-starts.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 
-/** How many bytes of batches the leader may send ahead of the appends here. */
+/** The flow-control window: how many bytes the leader may have sent that this follower has not appended yet. */
 export const CREDIT_BYTES: number = 16 * 1024 * 1024;
 /**
  * Flow-control credit is returned to the leader in portions of this size, or with the next
@@ -66,7 +66,7 @@ export class FollowerOutbox {
     this.#stream = stream;
   }
 
-  /** Answers a message of the leader, if the leader needs a sign of life or news of the disk. */
+  /** Schedules a reply if the leader's message is a keep-alive that needs one, or the disk-full state changed. */
   received(message: LeaderMessage): void {
     this.#isPaced ||= message.pace > 0;
     this.#answersKeepAlive ||= message.parts.length === 0 && this.#deps.followerReads !== undefined;
@@ -91,7 +91,7 @@ export class FollowerOutbox {
     this.#deps.turn.atEnd(this.#flush);
   }
 
-  /** Tells the leader how much of the log is durable at the end of this turn. */
+  /** Schedules a report of the log's durable end offset to the leader, for the end of this event-loop turn. */
   acknowledge(followed: Subscribed): void {
     this.#toAcknowledge.add(followed);
     this.#deps.turn.atEnd(this.#flush);

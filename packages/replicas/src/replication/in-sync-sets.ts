@@ -49,7 +49,8 @@ export class InSyncSets {
     if (replica === undefined || this.#deps.isClosed()) return;
     const nowMs = this.#deps.clock.monotonicMs();
     const handsOver = replica.isMoving && this.#awaitsHandOver(partition);
-    // A leader with a full disk keeps even degraded followers in the ISR: it needs them to resign.
+    // Followers on slow ("degraded") brokers are normally dropped from the ISR. A leader with a
+    // full disk keeps them, because it may have to hand the leadership to one of them.
     const spares = partition.leader?.hasFullDisk === false;
     const proposal = replica.proposeIsr(
       (id) => this.#brokerView(id, spares),
@@ -66,7 +67,7 @@ export class InSyncSets {
     const nowMs = this.#deps.clock.monotonicMs();
     const restarted = delta.brokers.filter(({ before, after }) => before?.epoch !== after.epoch);
     const hasDegraded = degradedBrokers(image).length > 0;
-    // Restarted brokers may join in-sync sets again.
+    // Review the ISR of each partition led here: a restarted broker may now be able to rejoin it.
     for (const partition of this.#deps.table.values()) {
       const replica = partition.leader?.replica;
       if (replica === undefined) continue;

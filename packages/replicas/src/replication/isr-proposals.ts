@@ -169,7 +169,7 @@ export class IsrProposals {
       if (brokerId === this.#deps.localId || broker === undefined || broker.fenced) return [];
       return [{ brokerId, brokerEpoch: broker.epoch }];
     });
-    // No other replica has all records, so nobody could take over.
+    // A leader cannot resign if the ISR has no other live member to take over.
     if (isr.length === 0) return undefined;
     const { leaderEpoch, partitionEpoch } = known;
     return { topicId, partition, leaderEpoch, partitionEpoch, isr, keepsMove: true };
@@ -225,8 +225,8 @@ function meaningOf(outcome: PartitionOutcome, item: Item): IsrOutcome {
       return { kind: inDoubt ? 'doubtful' : 'refused' };
     }
     default:
-      // The partition has changed or has another leader, and a metadata update will show how. If
-      // this leader was asking to resign, it need not ask again.
+      // The request was based on outdated partition state. An ISR change stays pending until a
+      // metadata update shows the new state, whereas a resignation is simply dropped.
       return item.kind === 'resignation' ? { kind: 'refused' } : { kind: 'unknown' };
   }
 }

@@ -35,13 +35,16 @@ import { FollowedLog } from './followed-log.ts';
 import type { FollowedLogDeps } from './followed-log.ts';
 import { CREDIT_BYTES, FollowerOutbox } from './follower-outbox.ts';
 
-/** How many partitions subscribe to a new stream in one turn. Each may have to check its files first. */
+/** After connecting to a leader, this many partitions are subscribed per event-loop turn. Each may need I/O. */
 const ATTACHED_PER_TURN = 500;
-/** Scans for subscriptions to retry pause 1 ms per this many unanswered ones, as there may be thousands. */
+/**
+ * Unanswered subscriptions are scanned for retries. The more there are, the longer the pause
+ * between scans: 1 ms for every this many subscriptions.
+ */
 const UNANSWERED_PER_MS = 100;
 /**
- * A leader answers a subscription once its log is open, and repetitions only slow it down. So each
- * thousand unanswered subscriptions extend the timeout of all by this much.
+ * The timeout for subscribing to a partition grows by this much per 1,000 unanswered subscriptions.
+ * The leader is probably still opening its logs then, and retries would only slow it down.
  */
 const GRACE_MS_PER_THOUSAND = 5_000;
 
@@ -126,7 +129,7 @@ export class LeaderLink {
     this.outbox.unsubscribe(partition);
   }
 
-  /** Numbers a new subscription. What the leader still sends for the last one is ignored. */
+  /** Assigns a new id to the partition's subscription. Late messages with its previous id are then ignored. */
   newHandle(followed: FollowedLog): number {
     this.dropHandle(followed);
     this.#byHandle.set(this.#nextHandle, followed);

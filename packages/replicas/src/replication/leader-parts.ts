@@ -1,4 +1,4 @@
-/** What a follower does with the batches of its leader. */
+/** Helpers with which a follower checks and appends the batches that its leader sends. */
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -27,8 +27,8 @@ export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean 
   log.logEndOffset < part.gapsBelow && log.logEndOffset > log.localLogStartOffset;
 
 /**
- * Prepares the log to append these parts of the leader's messages: creates or checks its files, and
- * allows the leader's compaction gaps. `parts` may grow while this runs.
+ * Prepares a follower's log to append the leader's data in `parts`: creates or checks its files,
+ * and permits the offset gaps that the leader's compaction has left. `parts` may grow meanwhile.
  */
 export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
   await log.make('urgent');

@@ -47,7 +47,7 @@ interface Seen {
   readonly firstMs: number;
   readonly atMs: number;
   readonly end: number;
-  /** When the new replica last made progress, or had confirmed all that it was sent. */
+  /** When the new replica last acknowledged more records, or had nothing left to acknowledge. */
   readonly activeMs: number;
   readonly remainingBytes: number;
   readonly leastBytes: number;

@@ -75,9 +75,9 @@ export class PacedCopies<Copy extends PacedCopy> {
   #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
   /**
-   * A new replica may exceed its throttle by as many bytes as producers append. When retention
-   * forces its copy to restart, this remembers how much of the leader's `appendedBytes` the copy
-   * has used up that way, so that it keeps the rest of the allowance.
+   * Bytes that producers append are sent to a new replica on top of its throttle. This carries the
+   * unused allowance over a restart of the copy: the allowance is the leader's `appendedBytes`
+   * minus the value stored here.
    */
   readonly #madeUpFor = new WeakMap<LeaderRole, number>();
   #givesWayUntilMs = -Infinity;

@@ -79,14 +79,15 @@ export class ReplicationClient {
     }
   }
 
-  /** Must be called regularly, because a disk hangs and recovers without a change of the image. */
+  /** Pauses replication while this broker is fenced with a hanging disk, or resumes it. Call it regularly. */
   reviewPause(image: ClusterImage): void {
     if (this.#isPaused !== this.#mustPause(image)) this.applyImage(image);
   }
 
   /**
-   * A broker that is fenced for its disk copies nothing. It could not join an in-sync set, and its
-   * truncations and large appends would block the event loop while clients ask it for the new leaders.
+   * Whether to stop replicating, because this broker's disk hangs and it is fenced. It could not
+   * join an ISR anyway. Its blocking disk writes would only stall the Metadata requests with which
+   * clients look for the new leaders.
    */
   #mustPause({ brokers }: ClusterImage): boolean {
     return this.#deps.diskHangs?.() === true && brokers.get(this.#deps.localId)?.fenced === true;

@@ -367,8 +367,9 @@ export class ReplicationServer {
     const endsAt = partition.logEndOffset;
     const effect = partition.followerSubscribes(session.brokerId, { ...stated, hadCleanEnd });
     if (effect === 'resign') {
-      // This replica is now reported as offline. Record that on disk, or a restart would take its
-      // log for failed.
+      // A leader that resigns for lacking records is reported as offline, although its log works.
+      // Record that on disk, or after a restart the offline status would be taken for a disk
+      // failure.
       this.#deps.directory.noteOffline(partition.name, partition.topicId);
       this.#deps.logger.warn('another in-sync replica has more records and takes over', {
         partition: partition.name,
@@ -431,7 +432,7 @@ export class ReplicationServer {
 
 const keyOf = (topicId: string, partition: number): string => `${topicId}-${partition}`;
 
-/** Returns an error for numbers that no log can have; undefined: they are valid. */
+/** Returns an error message if the follower has sent an invalid (negative) offset, epoch or partition. */
 function checkPosition(position: FollowerPosition): string | undefined {
   const { syncedEndOffset, lastEpoch, leaderEpoch, logStartOffset, subscribe } = position;
   const sound = leaderEpoch >= 0 && syncedEndOffset >= 0 && lastEpoch >= -1 && logStartOffset >= 0;

@@ -39,7 +39,7 @@ export const CATCH_UP_BYTES: number = 1024 * 1024;
 const CREDIT_MAX = 256 * 1024 * 1024;
 /** The most concurrent log reads for the partitions that are behind on one follower's stream. */
 const READS_AT_ONCE = 2;
-/** The most log reads that one follower's stream starts in one event-loop turn, and their most bytes. */
+/** Limits for the log reads that are started for one follower in one event-loop turn: count and total bytes. */
 const READS_PER_TURN = 200;
 const READ_BYTES_PER_TURN = 4 * CATCH_UP_BYTES;
 /**
