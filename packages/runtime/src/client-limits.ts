@@ -19,7 +19,6 @@ export const CLIENT_LIMITS: ClientLimits = {
   callsPerConnection: 500,
 };
 
-/** The part of a connection that the limits need. */
 export interface ClientConnection {
   close(): void;
 }
@@ -150,9 +149,9 @@ export class ConnectionLimiter {
   }
 
   /**
-   * Counts a new call, which must be released later, or returns why it is refused. `isQueued` skips
-   * the per-connection limit, because HTTP/2 enforces it, and may start a call just before the
-   * previous one is released here.
+   * Counts a new call against the limits, or returns the error to refuse it with. `isQueued` means
+   * that HTTP/2 already enforces the limit per connection. That limit is then not checked here,
+   * because HTTP/2 may start a call while the previous one is still counted.
    */
   open(peer: string, audience: 'client' | 'cluster', isQueued = false): RpcError | undefined {
     const from = this.#connections.get(peer);
@@ -181,7 +180,7 @@ export class ConnectionLimiter {
     from.calls -= 1;
     if (audience === 'client') from.clientCalls -= 1;
     if (from.calls > 0) return;
-    // It just became idle, so it moves to the end of the map.
+    // The connection is idle now. Re-insert it, to keep the map ordered by last use.
     this.#connections.delete(peer);
     this.#connections.set(peer, from);
   }

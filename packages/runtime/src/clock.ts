@@ -32,7 +32,7 @@ export class NodeTimers implements Timers {
     this.#schedule();
   }
 
-  /** One `setImmediate` runs all callbacks of an event-loop turn. */
+  /** Schedules a single `setImmediate` that runs all queued callbacks. */
   #schedule(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;

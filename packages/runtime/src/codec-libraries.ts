@@ -19,8 +19,8 @@ export interface CodecLibrary<Packed = Buffer> {
 /** A fast level, as in Kafka's clients. */
 const ZSTD_LEVEL = 3;
 /**
- * From this size on, the native LZ4 library is not used to decompress, and is called synchronously
- * to compress. The reason is that it frees the memory of large results too late.
+ * The native LZ4 library frees the memory of large results too late. So data of this size or more
+ * is decompressed by our own code, and compressed with the library's synchronous function.
  */
 const LZ4_LARGE_BYTES = 2 << 20;
 
@@ -60,7 +60,7 @@ export async function loadLz4(findNative: FindNative): Promise<CodecLibrary<Lz4F
   }
   const { compress } = await import('lz4-wasm-nodejs');
   return {
-    // The library puts four bytes with the size in front of a block.
+    // Strip the four-byte size prefix that the library adds to each block.
     compress: (plain) => encodeLz4Frame(plain, (block) => compress(block).subarray(4)),
     decompress: decodeLz4Frame,
   };

@@ -1,9 +1,9 @@
 /**
- * Kafka's four codecs. Each library is loaded on first use. Only gzip's can
- * stop at a limit; for the others the size is found out before.
+ * Kafka's four compression codecs. Each library is loaded on first use. Only the gzip library can
+ * limit its output. For the others, the output size is computed and checked before decompressing.
  *
- * gzip and native zstd run off the event loop. LZ4 and snappy, at about 1 ms per MiB, are decompressed on
- * it: their libraries keep the memory of old results in each thread, 64 MiB times 16 at worst.
+ * gzip and native zstd run on the thread pool. LZ4 and snappy decompress on the event loop (1 ms
+ * per MiB), because their libraries would hold on to as much as 64 MiB in each of 16 threads.
  */
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -30,7 +30,7 @@ const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
 
 /** The output of gzip is collected in pieces of up to this size. */
 const GZIP_PIECE_BYTES = 1 << 20;
-/** Snappy yields to the event loop after this many output bytes. Each block adds `SNAPPY_CALL_BYTES` to them. */
+/** Snappy decompression yields to the event loop after about this many bytes of output. */
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
 
@@ -114,7 +114,7 @@ function onFirstUse<Library>(
   return () => (library ??= loadOrExplain());
 }
 
-/** Wraps snappy so that it yields to the event loop between the blocks of a large input. */
+/** Wraps snappy so that decompressing many blocks in a row does not block the event loop. */
 function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlocks {
   let turnBytes = 0;
   return {

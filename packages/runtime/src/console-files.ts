@@ -1,12 +1,12 @@
-/** The files of the web console, as the build has left them. */
+/** Finds and reads the built files of the web console. */
 import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const PLACES = [
-  // In an npm package or the container image, the console is next to the bundle.
+  // Where the web console's files are in the npm package and the container image.
   './console',
-  // In the repository, from `src` or `dist` of any package.
+  // Where the web console's files are in a checkout of the repository.
   '../../console/dist/site',
 ];
 

@@ -28,7 +28,7 @@ import { DiskError } from '@relevo/base/ports';
 import { diskErrorFrom } from './disk-error.ts';
 import { lockSocket } from './lock-socket.ts';
 
-/** How many stale locks in a row are removed; each was left by a process that died in the meantime. */
+/** How often to try to create the lock file. A failed attempt removes the lock of a dead process. */
 const TAKE_ATTEMPTS_MAX = 5;
 
 const LOCK_FILE = '.lock';

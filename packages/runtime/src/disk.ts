@@ -98,7 +98,7 @@ class NodeFile implements DiskFile {
     try {
       futimesSync(this.#open('touch'), wallMs / 1000, wallMs / 1000);
     } catch {
-      // This fails without ownership or file system support. The file then keeps its newer time.
+      // Ignore the error: we may not own the file, or the file system may not support this call.
     }
   }
 
@@ -112,7 +112,7 @@ class NodeFile implements DiskFile {
     });
   }
 
-  /** O_DSYNC would save a trip to the thread pool, but a FUSE file system may ignore it without an error. */
+  /** Writes, then syncs. O_DSYNC would do both in one call, but a FUSE file system may silently ignore it. */
   async writeDurably(bytes: Uint8Array, position: number): Promise<void> {
     await this.writeOffLoop(bytes, position);
     await this.datasync();
@@ -248,8 +248,8 @@ function filesBelow(directory: string): string[] {
 }
 
 /**
- * Blocks are counted in `frsize`, which only newer versions of Node.js report. In the shared folders
- * of Docker Desktop, `bsize` is hundreds of times larger.
+ * Computes the free bytes from a `statfs` result. The correct block size is `frsize`, which only
+ * newer Node.js versions report. `bsize` can be hundreds of times too large on Docker Desktop.
  */
 export const availableBytes = (stats: {
   readonly bavail: number;

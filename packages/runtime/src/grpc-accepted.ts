@@ -42,7 +42,7 @@ export class AcceptedConnection {
     this.#announce();
   }
 
-  /** Whether HTTP/2 makes the caller queue the calls that exceed the per-connection limit for clients. */
+  /** Whether HTTP/2's stream limit enforces the limit of client calls, so that excess calls wait at the caller. */
   get queuesCalls(): boolean {
     return !this.#hasClusterCalls;
   }

@@ -197,9 +197,12 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   readonly #options: ClientStreamOptions;
   #connection: GrpcConnection | undefined;
   #call: GrpcCall | undefined;
-  /** What waits for the connection: at most one read, one write and the half-close. */
+  /** The operations that were requested before the connection was up. They run once it is. */
   readonly #deferred: (() => void)[] = [];
-  /** Enforces the deadline. The timer of grpc-js would overtake an answer that is still unread. */
+  /**
+   * Our own timer for the call's deadline. After the event loop was blocked, the timer of grpc-js
+   * would fail the call even if the response is already waiting in the socket.
+   */
   #deadlineTimer: TimerHandle | undefined;
   #reader: MessageReader | undefined;
   /** Set when the first message has been written. */
@@ -329,8 +332,8 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
       this.#connection?.close();
     if (error === undefined) this.onPeerEnd();
     else if (error.code === 'INCONSISTENT_CLUSTER_ID' && error.status === 'UNAVAILABLE') {
-      // A node of another cluster now has this address. Drop the error code, so that callers retry
-      // as after any failure to connect.
+      // The address now belongs to a node of a different cluster. Report plain UNAVAILABLE, so that
+      // callers retry as they would after a failure to connect.
       void this.#connection?.checkAddress();
       this.finish(new RpcError('UNAVAILABLE', `${this.#options.address}: ${error.message}`));
     } else this.finish(error);

@@ -28,17 +28,17 @@ import { addressesOf, lastAddressesOf, probe } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 const { READY, TRANSIENT_FAILURE } = connectivityState;
-/** How long DNS may be stale. If a name still has the connection's IP after this, `checkAddress` stops. */
+/** How long to keep asking DNS for a peer's new IP address, if DNS keeps returning the old one. */
 const STALE_DNS_MS_MAX = 10 * 60_000;
 
 export interface ConnectionOptions {
-  /** Who calls, in a few words. Brokers log it with the errors of a call. */
+  /** The `user-agent` header of the calls. Brokers log it when a call fails. */
   readonly userAgent?: string;
   /** Time limit for connecting, with TLS. Default: 5,000. */
   readonly connectMs?: number | undefined;
-  /** Default: plaintext. */
+  /** Performs the TLS handshake. Default: the connection uses plaintext. */
   readonly tls?: TlsConnect | undefined;
-  /** Called when calls have waited for a while, because the peer allows no more on one connection. */
+  /** Reports that calls have been queued for a while, at the peer's limit of concurrent calls per connection. */
   readonly onCallLimit?: (address: string, facts: CallLimit) => void;
 }
 
@@ -55,7 +55,7 @@ interface Attempt {
 }
 
 export class GrpcConnection {
-  /** The name that the peer has confirmed as its own. Older releases confirm none. */
+  /** The peer's node name, from a response header. Older releases do not send that header. */
   confirmedNode: string | undefined;
   readonly #address: string;
   readonly #peer: HostPort;
@@ -92,7 +92,7 @@ export class GrpcConnection {
     return this.#ended;
   }
 
-  /** Checks in DNS whether the expected node has moved, unless the peer has confirmed that it is that node. */
+  /** Unless the peer has identified itself as `expectedNode`, checks in DNS whether its host has a new IP. */
   verify(expectedNode: string | undefined): void {
     if (expectedNode !== undefined && expectedNode !== this.confirmedNode) void this.checkAddress();
   }
@@ -116,7 +116,7 @@ export class GrpcConnection {
 
   add(call: Call): void {
     this.#calls.add(call);
-    // Only a waiting call keeps the process alive.
+    // Keep the process from exiting while this call waits for the connection.
     if (this.#connected === undefined) this.#connectTimer.ref();
     else {
       this.#unansweredSinceMs = performance.now();
@@ -132,7 +132,7 @@ export class GrpcConnection {
     if (this.#ended) this.#watchdog?.stop();
   }
 
-  /** Notes the HTTP/2 session of this connection, which grpc-js shows only to calls. */
+  /** Sets the connection's HTTP/2 session. A call must supply it, since grpc-js exposes it only on calls. */
   runsOn(session: Http2Session | undefined): void {
     this.#watchdog?.use(session);
   }
@@ -204,13 +204,13 @@ export class GrpcConnection {
     return channel;
   }
 
-  /** Acts on the state of an attempt, now and after each change. */
+  /** Watches the state of a connection attempt, and reacts when it connects, fails or disconnects. */
   #follow(attempt: Attempt): void {
     const { channel } = attempt;
     const state = channel.getConnectivityState(false);
     const isDropped = attempt !== this.#connected && !this.#attempts.includes(attempt);
     if (this.#ended || isDropped) return;
-    // grpc-js calls back in the middle of its change of state, when the channel must not be closed.
+    // Wait a tick: `#follow` may close the channel, which is unsafe inside this grpc-js callback.
     channel.watchConnectivityState(state, Infinity, () =>
       process.nextTick(() => this.#follow(attempt)),
     );
@@ -225,8 +225,8 @@ export class GrpcConnection {
       !this.#dialNext() &&
       this.#attempts.every(hasFailed)
     ) {
-      // Start the waiting calls on the failed channel. grpc-js fails them at once with the cause,
-      // which it reports in no other way.
+      // All attempts to connect have failed, and grpc-js reveals the reason only in a call's error.
+      // So start the waiting calls anyway: they fail at once with that reason.
       this.#ended = true;
       this.#startCalls(attempt);
       closeSoon(channel);
@@ -259,7 +259,7 @@ export class GrpcConnection {
     this.#silenceTimer ??= setTimeout(() => void this.#checkSilence(ip), SILENCE_MS).unref();
   }
 
-  /** Whether a recent call is still unanswered. Longer silences are left to the keepalive pings. */
+  /** Whether the last call began less than a keepalive interval ago, and the peer has sent nothing since. */
   #isSilent(): boolean {
     const sinceMs = this.#unansweredSinceMs ?? -Infinity;
     return !this.#ended && performance.now() - sinceMs < KEEPALIVE_INTERVAL_MS;
@@ -283,12 +283,12 @@ export class GrpcConnection {
 }
 
 /**
- * grpc-js hands a new channel its address in an immediate. If the channel is closed before that, it
- * connects all the same, and then stays connected or goes on dialling for ever.
+ * Closes a channel after a `setImmediate`. grpc-js starts to connect a new channel in its own
+ * `setImmediate`, even if the channel is closed by then, and that connection would leak.
  */
 const closeSoon = (channel: GrpcChannel): void => void setImmediate(() => channel.close());
 
-/** Finds out whether the peer's event loop answers a new channel, and closes that. */
+/** Tests whether a new channel can connect to the peer. It closes the channel afterwards. */
 async function connects(channel: GrpcChannel): Promise<boolean> {
   const deadline = Date.now() + CONNECT_TIMEOUT_MS;
   let state = channel.getConnectivityState(true);

@@ -20,7 +20,7 @@ interface Handler {
   readonly run: (call: CallLike, answer?: Answer) => void;
 }
 
-/** The parts of a grpc-js call that the handlers of the packages use. */
+/** The parts of a grpc-js call that the third-party health and reflection handlers use. */
 type CallLike = EventEmitter & {
   request?: unknown;
   write?: (message: unknown) => boolean;
@@ -60,7 +60,7 @@ interface DescribeDeps extends DescribeOptions {
   readonly load?: typeof loadHandlers;
 }
 
-/** Routes that describe the client services in `routes` and themselves. */
+/** Creates the gRPC health and reflection routes, which report on the client-facing services in `routes`. */
 export function describingRoutes(
   routes: readonly Route[],
   { logger, isReady, load = loadHandlers }: DescribeDeps,
@@ -117,7 +117,7 @@ const watchRoute = (path: string, handlerOf: HandlerOf): Route =>
       handler.run(call);
     });
     cancelOnFailure(started, stream);
-    // The caller may leave while the packages are loading.
+    // If the caller hangs up while the handler is still loading, cancel it once it has started.
     const cancel = (): void => void call.emit('cancelled');
     return { onEnd: () => void started.then(cancel, cancel) };
   });
@@ -173,7 +173,7 @@ async function loadHandlers(
   };
   for (const [path, handler] of handlers) handlers.set(path, refreshing(handler, refresh));
   const files: PackageDefinition[string] = {
-    // Only `fileDescriptorProtos` is read. This format is chosen because it allows an empty `type`.
+    // `format` and `type` only satisfy the compiler: reflection reads just `fileDescriptorProtos`.
     format: 'Protocol Buffer 3 EnumDescriptorProto',
     type: {},
     fileDescriptorProtos: DESCRIPTORS.map((file) => Buffer.from(file, 'base64')),
@@ -183,7 +183,7 @@ async function loadHandlers(
   return handlers;
 }
 
-/** Readiness has no events: it is read before each call, and regularly while a stream is open. */
+/** Wraps a health handler so that `refresh` updates the status before each call, and regularly during a stream. */
 const refreshing = (handler: Handler, refresh: () => void): Handler => ({
   ...handler,
   run: (call, answer) => {

@@ -60,8 +60,8 @@ interface CallFactory {
 }
 
 /**
- * Sends the messages of a call as they are, with the header that the caller has written. grpc-js
- * would copy each message to put the header in front of it.
+ * Stops grpc-js from adding gRPC's 5-byte prefix to the outgoing messages of a call, for which it
+ * would copy each message. Our own code writes that prefix instead.
  */
 export function withoutHeaders(call: ServerInterceptingCallInterface): void {
   const internal = call as unknown as { serializeMessage?: (message: Buffer) => Buffer };

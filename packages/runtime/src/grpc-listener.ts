@@ -69,7 +69,7 @@ export interface ListenOptions {
   readonly shared?: SharedPort | undefined;
 }
 
-/** Formatted like the peer of a grpc-js call. */
+/** Formats a socket's remote address in the same way as `getPeer()` of a grpc-js call. */
 const peerOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress}:${remotePort}`;
 
 const identity = (bytes: Buffer): Buffer => bytes;
@@ -85,7 +85,7 @@ export class GrpcListener implements Listener {
   readonly #accepted = new WeakMap<object, AcceptedConnection>();
   /** The limit of concurrent streams that each new HTTP/2 session announces to its peer. */
   readonly #announced: number;
-  /** The origin of the connection that is being passed to grpc-js, for the session that it creates at once. */
+  /** Set only while a socket is injected into grpc-js. It tells `#onSession` where that socket comes from. */
   #injected: Origin | undefined;
   readonly #calls: Set<ServerCall> = new Set();
   /** Clients and nodes get separate memory pools for large requests, because client calls may wait for nodes. */
@@ -316,7 +316,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   #isNew = true;
   #queueLimit: QueueLimit | undefined;
   #context: CallContext;
-  /** The request has arrived (for calls with a single request). */
+  /** For methods that take a single request message: whether that message has arrived. */
   #requested = false;
   /** The caller's `user-agent` header, for the log. */
   #userAgent: string | undefined;
@@ -370,7 +370,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   #begin(): void {
-    // Wait for event-loop time. The user is still unknown, so this step is accounted separately.
+    // Starting a call uses event-loop time, which is rationed. If none is left, start later.
     if (!this.#hasTurn('gRPC call start')) return;
     this.#isNew = false;
     this.#guard(() => this.#admit(this.#context));
@@ -418,7 +418,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     stream.on('data', () => {
       const bytes = reader.messageBytes;
       if (bytes <= LARGE_MESSAGE_BYTES) return;
-      // Do not reserve memory twice, nor while the stream is paused to deliver an earlier message.
+      // Skip if this message has already asked for memory, or if the stream is finished or paused.
       if (this.#endTurn !== undefined || this.finished || stream.isPaused()) return;
       const message: LargeMessage = {
         bytes,
@@ -499,7 +499,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     };
   }
 
-  /** Errors in here come from the handler or from encoding its answer. */
+  /** Calls `run`, and treats an exception as a failure of the call's handler. */
   #guard(run: () => void): void {
     try {
       run();

@@ -4,7 +4,7 @@ import { EARLIER_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/ba
 
 /** Maximum size of a message. */
 export const MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
-/** A server receives only a few messages above this size at a time: see `request-memory-pool.ts`. */
+/** Messages above this size must reserve memory in the `RequestMemoryPool` before a server reads them. */
 export const LARGE_MESSAGE_BYTES: number = 8 * 1024 * 1024;
 /** `send` returns false when more than this is queued on a stream. */
 export const STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
@@ -18,7 +18,7 @@ export const CONCURRENT_CALLS_MAX = 1000;
 export const CONNECT_TIMEOUT_MS = 5000;
 /** While a peer is being dialled, its name is resolved and a further address is tried this often. */
 export const REDIAL_MS = 250;
-/** A connection checks this often whether its peer is silent, and whether a silent one has moved. */
+/** While a call is unanswered, the connection checks this often whether the peer has a new IP address. */
 export const SILENCE_MS = 500;
 /** How often pings look for half-open connections. Higher protocols have their own, much faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
@@ -53,8 +53,8 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
 
 export const SERVER_OPTIONS: ChannelOptions = {
   ...COMMON,
-  // This limits messages that gRPC has compressed, whose size is not known in advance. The listener
-  // allows larger uncompressed ones.
+  // This option only limits the decompressed size of compressed messages. Uncompressed messages
+  // bypass grpc-js's decoder, and `GrpcListener` applies a higher limit to them.
   'grpc.max_receive_message_length': EARLIER_RPC_MESSAGE_BYTES_MAX,
 };
 

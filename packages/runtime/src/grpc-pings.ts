@@ -12,7 +12,7 @@ interface PingEvents {
 }
 
 export class Pings {
-  /** While the session is unknown, pings count as unanswered. */
+  /** The HTTP/2 session to ping. Until it is set, no ping can be sent, and the peer counts as silent. */
   #session: Http2Session | undefined;
   readonly #events: PingEvents;
   #timer: NodeJS.Timeout | undefined;

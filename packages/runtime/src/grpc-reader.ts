@@ -28,7 +28,10 @@ export class MessageReader {
     return this.messageBytes === 0 ? 0 : this.#neededBytes - this.#piecesBytes;
   }
 
-  /** Called by grpc-js. Returns the messages for it, with their headers. Throws if one is too large. */
+  /**
+   * Takes the bytes that grpc-js has received, and delivers the complete messages. From the first
+   * compressed one on, it returns them for grpc-js to decode. Throws if a message is too large.
+   */
   write(data: Buffer): readonly Buffer[] {
     let bytes = data;
     if (this.#piecesBytes > 0) {

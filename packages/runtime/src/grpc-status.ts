@@ -10,7 +10,7 @@ import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
 const DETAIL_TRAILER = 'relevo-error-bin';
 /** The name of the error code, readable for people. */
 const CODE_TRAILER = 'relevo-error';
-/** HTTP/2 peers reject trailers that are too long. */
+/** Error messages are cut to this length. They travel in HTTP/2 trailers, whose size peers limit. */
 const MESSAGE_LENGTH_MAX = 2000;
 /** How grpc-js refuses a message because of its size. */
 const TOO_LARGE = /^Received message larger than max/;

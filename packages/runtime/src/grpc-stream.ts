@@ -61,7 +61,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract requestRead(): void;
   /** Passes messages with their headers to gRPC; `done` is called when they have been written. */
   protected abstract write(messages: Buffer, done: () => void): void;
-  /** Called after the last message. */
+  /** Closes the sending direction of the stream. Called after the last outgoing message. */
   protected abstract closeSending(): void;
   /** Ends the call on both sides. */
   protected abstract abort(error: RpcError): void;
@@ -71,15 +71,15 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract peerEnded(): void;
   /** Our own handler threw. */
   protected abstract handlerFailed(thrown: unknown): void;
-  /** Before the connection is up, grpc-js can hold only one message; a second one would replace it. */
+  /** Whether the connection is up. Until then only one message may be written: grpc-js buffers no more. */
   protected abstract isConnected(): boolean;
   /** Called just before a received message is passed to the handler. */
   protected delivering(): void {}
-  /** Calls `deliver`, or returns false if the stream has used up its time in this event-loop turn. */
+  /** Calls `deliver` within the stream's time budget. False means that the stream must pause its deliveries. */
   protected inTurn(deliver: () => void): boolean {
     return this.#allowance.use(deliver);
   }
-  /** A message was queued or written. */
+  /** A hook that is called when the queue of outgoing messages grows or shrinks. */
   protected queueChanged(): void {}
   protected queueBytesMax(): number {
     return STREAM_QUEUE_BYTES;
@@ -127,7 +127,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   resume(): void {
     if (!this.#paused) return;
     this.#paused = false;
-    // Handlers must not be called from within `resume`: see README.md.
+    // Deliver in the next tick, so that no handler runs before `resume` has returned.
     process.nextTick(() => this.#deliver());
   }
 
@@ -148,7 +148,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     this.#deliver();
   }
 
-  /** Takes the messages straight from the HTTP/2 stream of the call, before any has arrived. */
+  /** Reads a call's messages with our own decoder instead of grpc-js's. Call it before any data arrives. */
   protected readFrom(call: object, bytesMax: number): MessageReader {
     const reader = new MessageReader(bytesMax, (message) => {
       if (!this.#finished) this.#held.push(message);
@@ -174,14 +174,14 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     this.#deliver();
   }
 
-  /** The peer has ended normally. */
+  /** Handles the peer closing its side of the stream without an error. */
   protected onPeerEnd(): void {
     this.#reading = false;
     this.#peerEnded = true;
     this.#deliver();
   }
 
-  /** Reports the peer's half-close. Returns false if there is no handler for it: then call `tellEnd`. */
+  /** Tells the `onHalfClose` handler that the peer has finished sending. Returns false if there is no handler. */
   protected tellHalfClose(): boolean {
     const events = this.#events;
     if (events?.onHalfClose === undefined) return false;

@@ -1,10 +1,10 @@
 /**
- * Watches a connection from the side that has dialled it: whether it still carries anything, and whether
- * calls wait at the peer's limit.
+ * Detects when an outgoing connection is dead, or when calls queue up at the peer's stream limit.
  *
- * While a process is frozen, as serverless functions are, a NAT may forget its connections. So it pings when
- * it wakes up. A short timeout would also break the connections to a slow peer, with the sessions and locks
- * on them. Instead, a connection is given up early only if the peer answers on a new one first.
+ * While a process is frozen, as serverless functions are, a NAT may drop its connections. So the
+ * watchdog pings the peer after a freeze. A late answer alone does not prove the connection dead,
+ * as the peer may be slow. The connection is closed early only if the peer answers on a new one
+ * first.
  */
 import type { Http2Session } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,9 +13,9 @@ import { Pings } from './grpc-pings.ts';
 
 /** A longer gap between two checks means that the process was frozen or blocked. */
 const FROZEN_MS = 2000;
-/** How long a silent connection may take to answer: before a test connection is opened, and again after that. */
+/** How long to wait for a ping's answer, both before and after testing the peer with a new connection. */
 const HEAD_START_MS = 300;
-/** Waiting calls are reported after this many checks in a row, then ever more rarely. Short bursts are normal. */
+/** Calls that queue at the peer's stream limit are reported once this many checks in a row have found some. */
 const CHECKS_AT_LIMIT = 3;
 const REPORT_GROWTH = 10;
 
@@ -92,7 +92,7 @@ export class Watchdog {
       !isAnswered && wakeUp === this.#wakeUps && this.#session?.destroyed === false;
     await headStart();
     if (!isInDoubt()) return;
-    // Any received bytes count as life: on a slow link, the ping's answer queues behind them.
+    // Any incoming byte proves the connection alive, even if the ping's answer is still on its way.
     const bytesRead = this.#session?.socket.bytesRead;
     if (!(await this.#watched.isPeerAlive())) return;
     await headStart();
@@ -101,7 +101,7 @@ export class Watchdog {
   }
 }
 
-/** Sleeps, and then lets the event loop read its sockets, in case an answer arrived while it was blocked. */
+/** Gives a ping's answer time to arrive: sleeps, and then lets the event loop read the sockets once more. */
 async function headStart(): Promise<void> {
   await sleep(HEAD_START_MS, undefined, { ref: false });
   await new Promise(setImmediate);

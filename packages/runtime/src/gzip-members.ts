@@ -6,7 +6,7 @@ const TRAILER_BYTES = 8;
 const [HAS_CRC, HAS_EXTRA, HAS_NAME, HAS_COMMENT] = [2, 4, 8, 16];
 const MEMBERS_MAX = 1000;
 
-/** The size of the members at the start of `bytes`. Rejects like `gunzip`, but checks less. */
+/** Returns the length of the gzip data at the start of `bytes`, without trailing garbage. It verifies no CRC. */
 export async function gzipMembersSize(bytes: Buffer, maxBytes: number): Promise<number> {
   let end = 0;
   for (let count = 0, room = maxBytes; count < MEMBERS_MAX; count++) {
@@ -39,7 +39,7 @@ interface Inflated {
 const inflate = (bytes: Buffer, maxOutputLength: number): Promise<Inflated> =>
   new Promise((resolve, reject) => {
     inflateRaw(bytes, { info: true, maxOutputLength }, (error, result: unknown) => {
-      // Node's types do not know the result with `info`.
+      // Node's typings lack the result type for `info: true`, hence the cast.
       if (error === null) resolve(result as Inflated);
       else reject(error);
     });

@@ -1,7 +1,7 @@
 /**
- * Decides how far V8's old generation grows before it is collected. V8's own limit is close to what is in use and counts
- * network buffers too, so a busy broker would collect its whole heap several times per second. A fixed high limit would
- * waste 100 MB in a quiet broker. The heap's maximum size is not changed.
+ * Tunes how far V8's heap may grow between full garbage collections. By default V8 allows little
+ * growth and counts network buffers too, so a busy broker would collect several times per second.
+ * Allowing more at all times would waste 100 MB in an idle broker, so the limit follows the load.
  */
 import { PerformanceObserver, constants } from 'node:perf_hooks';
 import type { NodeGCPerformanceDetail, PerformanceEntry } from 'node:perf_hooks';
@@ -12,12 +12,12 @@ type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail 
 /** How far the heap may grow between full collections, in percent of the live heap. */
 const QUIET_GROWTH = 35;
 const BUSY_GROWTH = 300;
-/** The cap on a busy heap's growth. A large heap needs no more room for buffers than a small one. */
+/** The extra heap growth that a busy broker gets between full garbage collections is capped at this size. */
 const BUSY_GROWTH_BYTES_MAX = 160 * 2 ** 20;
-/** A broker is busy after so many full collections in this time. V8 makes up to three to shrink an idle heap. */
+/** This many full GCs within `BUSY_WITHIN_MS` mean that the broker is busy. An idle process can have three. */
 const BUSY_COLLECTIONS = 4;
 const BUSY_WITHIN_MS = 5_000;
-/** A collection does not count if the live heap has grown by this factor, as it does while state is loaded. */
+/** If the live heap grew by this factor since the last full GC, the broker counts as loading state, not as busy. */
 const LOADING_FACTOR = 1.1;
 /** How long a busy broker keeps the higher heap limit. It is then lowered, to see whether it is still needed. */
 const BUSY_FOR_MS = 60_000;

@@ -1,8 +1,8 @@
 import { getHeapStatistics } from 'node:v8';
 
 /**
- * The most memory that long-lived objects can take. V8 reports only a limit that includes the
- * young generation. That is a small part of a default heap, but `--max-old-space-size` does not shrink it.
+ * Returns the heap limit for long-lived objects. V8's `heap_size_limit` includes the young
+ * generation, so it is much too high if `--max-old-space-size` is small. The lower one is used.
  */
 export function heapLimitBytes(): number {
   const flags = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');

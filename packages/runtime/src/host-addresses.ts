@@ -38,7 +38,7 @@ function remember(host: string, ips: readonly string[]): readonly string[] {
 }
 
 async function lookUp(host: string): Promise<string[]> {
-  // With this variable of grpc-js, users bypass the system's resolver.
+  // As in grpc-js, this variable selects direct DNS queries instead of the system's resolver.
   if (process.env['GRPC_NODE_USE_ALTERNATIVE_RESOLVER'] !== 'true')
     return (await dns.promises.lookup(host, { all: true })).map(({ address }) => address);
   const [v4, v6] = [dns.promises.resolve4(host), dns.promises.resolve6(host)];
@@ -68,7 +68,8 @@ export function probe({ host, port }: HostPort, timeoutMs: number): Promise<Prob
     const socket = connect({ host, port });
     let resolved = isIP(host) !== 0;
     const giveUp = (): void => settle(resolved ? 'silent' : 'unknown');
-    // After a stall of this process, timers run before sockets are read: the answer may be there.
+    // `setImmediate` lets Node.js poll the socket first, in case it connected while we were
+    // blocked.
     const timer = setTimeout(() => setImmediate(giveUp), timeoutMs);
     const settle = (result: ProbeResult): void => {
       clearTimeout(timer);

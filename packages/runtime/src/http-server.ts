@@ -17,20 +17,20 @@ export interface HttpServerOptions {
   readonly metrics: PromMetrics;
   /** Why the process should be restarted; undefined if it is healthy. */
   readonly unhealthy: () => string | undefined;
-  /** Why it should not get requests now; undefined if it is ready. `/readyz?exclude=disk` leaves that check out. */
+  /** Why the node is not ready for requests, or undefined if it is. `excluded` names a check to skip. */
   readonly unready: (excluded?: 'disk') => string | undefined;
   /** Problems that need attention although the process is ready. `/readyz` lists the first 20. */
   readonly warnings?: () => readonly string[];
   /** Rejects if the caller may not see metrics and warnings, which name topics. Default: all may. */
   readonly admit?: (origin: Origin, authorization: string | undefined) => Promise<void>;
-  /** Makes the handler of all other paths, when it is first needed. Default: they get 404. */
+  /** Lazily creates the handler for paths other than `/metrics`, `/healthz` and `/readyz`. Default: 404. */
   readonly others?: (() => Promise<Handler>) | undefined;
   /** A port with TLS or other protocols to serve on, instead of binding `host` and `port`. */
   readonly shared?: SharedPort | undefined;
 }
 
 const WARNINGS_MAX = 20;
-/** The idle timeout of HTTP connections on a shared port, which is open to more than operators. */
+/** The idle timeout of HTTP connections on a port that is shared with other protocols, or has TLS. */
 const IDLE_MS = 30_000;
 /** The timeout of HTTP API requests. It is longer than any wait that a request can ask for. */
 const SILENCE_MS = 120_000;
@@ -44,8 +44,8 @@ export interface HttpServer {
 }
 
 /**
- * Rejects with an Error that names the address if it cannot be used. Loading fastify takes a while, so call
- * this after the process has started to serve.
+ * Starts the HTTP server, or rejects if the address cannot be bound. Loading fastify takes a while,
+ * so start the process's other listeners first.
  */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   const { fastify } = await import('fastify');

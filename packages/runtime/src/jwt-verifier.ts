@@ -26,7 +26,7 @@ export interface JwtOptions {
   readonly refreshMs: number;
 }
 
-/** Tokens with unknown keys cause at most one request in this time. */
+/** The minimum time between two downloads of the identity provider's signing keys. */
 const LOAD_INTERVAL_MS = 1000;
 const LOAD_TIMEOUT_MS = 5000;
 /** How far the provider's clock may be ahead of ours. */
@@ -127,7 +127,7 @@ export class JwtVerifier implements TokenVerifier {
     if (waitMs > 0) await new Promise((resolve) => setTimeout(resolve, waitMs));
     this.#triedMs = performance.now();
     const text = await textAt(new URL(this.#options.jwksUrl), this.#options.caFile);
-    // `createLocalJWKSet` checks the structure.
+    // The cast is safe, because `createLocalJWKSet` validates its argument.
     this.#keys = createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
     this.#loadedMs = performance.now();
   }
@@ -166,7 +166,10 @@ const authoritiesIn = (file: string): string[] =>
 const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;
 
-/** Whether the token may be signed with an unknown key. A new key can have the old one's id, or none. */
+/**
+ * Whether a verification error may mean that the provider has a new signing key. A wrong signature
+ * counts too, because a new key can reuse the id of the old one.
+ */
 const isOfOtherKey = (error: unknown): boolean =>
   codeOf(error) === 'ERR_JWKS_NO_MATCHING_KEY' ||
   codeOf(error) === 'ERR_JWS_SIGNATURE_VERIFICATION_FAILED';

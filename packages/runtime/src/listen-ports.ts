@@ -1,4 +1,4 @@
-/** Which ports of a node need more than their protocol's own server: TLS, several protocols, or a trusted proxy. */
+/** Keeps a `SharedPort` for each listen address that has TLS, several protocols, or PROXY protocol headers. */
 import { BlockList, isIPv6 } from 'node:net';
 import type { Socket } from 'node:net';
 import { SharedPort } from './shared-port.ts';

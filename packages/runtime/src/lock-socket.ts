@@ -14,7 +14,7 @@ import process from 'node:process';
 import { Worker } from 'node:worker_threads';
 
 const SOCKET = '.lock.socket';
-/** How many stale sockets in a row are removed; each was left by a process that died in the meantime. */
+/** How often to try to bind the lock socket. A failed attempt removes the socket of a dead process. */
 const ATTEMPTS_MAX = 5;
 /** The timeout for probing the lock socket. A busy machine can need seconds to start the probing thread. */
 const ANSWER_MS = 30_000;
@@ -26,8 +26,8 @@ export interface LockSocket {
 const NONE: LockSocket = { release: () => undefined };
 
 /**
- * Listens in `directory` until released. Blocks until it is done. Throws the error from `held` if another
- * process has the lock. Does nothing if the system or file system does not support sockets as files.
+ * Locks `directory` synchronously, by listening on a Unix socket in it. Throws `held()` if another
+ * process has the lock. Does nothing where Unix sockets are not supported.
  */
 export function lockSocket(directory: string, held: () => Error): LockSocket {
   if (process.platform === 'win32') return NONE;
@@ -77,7 +77,7 @@ function listenAt(directory: string, path: string): LockSocket | undefined {
   };
 }
 
-/** Connects from another thread, so that this one can block until the answer. */
+/** Whether a process listens on the lock socket. A worker thread connects, so that this call can be synchronous. */
 function isAnswered(directory: string, path: string): boolean {
   const short = shortened(directory, path);
   const answer = new Int32Array(new SharedArrayBuffer(4));
@@ -85,7 +85,7 @@ function isAnswered(directory: string, path: string): boolean {
   Atomics.wait(answer, 0, 0, ANSWER_MS);
   void worker.terminate();
   short.close();
-  // No answer: refuse, because sharing a directory would be worse.
+  // A timeout counts as locked too: failing to start is safer than two processes in one directory.
   return Atomics.load(answer, 0) !== REFUSED;
 }
 
@@ -109,6 +109,6 @@ function discard(path: string, stale: number | undefined): void {
     if (inodeOf(away) !== stale) linkSync(away, path);
     unlinkSync(away);
   } catch {
-    // Another process was faster. The next attempt looks again.
+    // Another process changed the socket file first. The caller's next attempt checks it again.
   }
 }

@@ -55,7 +55,7 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
 
 const SEVERITY = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 } as const;
 
-/** Escapes control characters, except between stack frames, because pino-pretty undoes JSON's escapes. */
+/** Escapes the control characters in a log line, which pino-pretty would print raw. Stacks keep their lines. */
 const prettyInput = (line: string): string =>
   `${JSON.stringify(JSON.parse(line), (key, value: unknown) => {
     if (typeof value !== 'string') return value;
@@ -80,7 +80,7 @@ function jsonSink(fd: number): Sink {
     try {
       stream.flushSync();
     } catch {
-      // Nobody reads the log any more.
+      // Ignore the error: the log's reader is gone, as with a closed pipe.
     }
   };
   process.once('exit', flush);
@@ -110,7 +110,10 @@ class PinoLogger implements Logger {
   readonly #pino: Pino;
   /** The lowest severity that is logged. The object is shared with the parent and the children. */
   readonly #least: { readonly severity: number };
-  /** The fields of this child and its parents, innermost first. pino's children would repeat keys. */
+  /**
+   * The fields that `child()` calls have added to every line, newest first. pino's own child
+   * loggers are not used, because they can write a key twice.
+   */
   readonly #bound: readonly LogFields[];
 
   constructor(root: Pino, least: { readonly severity: number }, bound: readonly LogFields[]) {
@@ -158,7 +161,7 @@ function merged(layers: readonly LogFields[]): LogFields {
       if (value === undefined || Object.is(line.get(key), value)) continue;
       let free = `${key}_`;
       while (line.has(free)) free += '_';
-      // pino serializes an error only under its usual key, so a renamed one is converted here.
+      // pino recognises errors by their key. This one has a new key, so serialize it here.
       line.set(free, value instanceof Error ? stdSerializers.err(value) : value);
     }
   }

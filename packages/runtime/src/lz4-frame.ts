@@ -19,7 +19,7 @@ const LAST_LITERALS = 5;
 const TURN_BYTES = 1 << 20;
 /** Up to this length a loop is faster than a native call. */
 const SHORT_COPY = 32;
-/** The header that Java writes: independent blocks of 64 KiB, and no checksums but its own. */
+/** The frame header that Kafka's Java client writes: independent 64 KiB blocks, and only a header checksum. */
 const WRITTEN_HEADER = Buffer.from('04224d18604082', 'hex');
 const WRITTEN_BLOCK_BYTES = 64 * 1024;
 
@@ -29,7 +29,7 @@ export interface Lz4Frame {
   readonly size: number;
 }
 
-/** Ignores what follows the first frame. Throws a BatchError if the data is malformed. */
+/** Parses the first LZ4 frame in `bytes`, and ignores the rest. Throws a BatchError if it is malformed. */
 export function readLz4Frame(
   bytes: Buffer,
   onProblem?: (problem: StreamProblem) => void,
@@ -86,7 +86,7 @@ export async function encodeLz4Frame(
   return Buffer.concat([...parts, endMark]);
 }
 
-/** Decompresses into one buffer of the right size, with the checks that the library makes. */
+/** Decompresses an LZ4 frame in JavaScript, and validates its header, sizes and checksums. */
 export async function decodeLz4Frame({ frame, size }: Lz4Frame): Promise<Buffer> {
   const [flags, sizeCode] = [frame.readUInt8(4), frame.readUInt8(5)];
   const has = (flag: number): boolean => (flags & flag) !== 0;

@@ -10,7 +10,10 @@ const KEPT_FREE_MS = 5_000;
 const isReused = (length: number): boolean =>
   length >= REUSED_BYTES_MIN && length <= FREE_BYTES_MAX / 2;
 
-/** Allocates unzeroed bytes. It is no Buffer, whose `slice` would not copy. Large ones own their ArrayBuffer. */
+/**
+ * Allocates uninitialized memory as a plain Uint8Array, because a Buffer's `slice` would not copy.
+ * A large array gets an ArrayBuffer of its own.
+ */
 export function newBytes(length: number): Uint8Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(length);
   return new Uint8Array(buffer, byteOffset, length);
@@ -59,5 +62,5 @@ export class NodeMemory implements Memory {
   }
 }
 
-/** All parts of a process share the free blocks. */
+/** The one buffer pool that the whole process shares. */
 export const memory: NodeMemory = new NodeMemory();

@@ -74,7 +74,7 @@ export class PromMetrics implements Metrics {
     const registry = await this.#registry;
     for (const family of this.#families.values()) {
       if (registry.getSingleMetric(family.name) !== undefined) continue;
-      // The registry only uses the name and `get` of a metric.
+      // The cast is safe, because the registry uses only a metric's `name` and `get`.
       registry.registerMetric(
         exposed(family) as unknown as Parameters<Registry['registerMetric']>[0],
       );
@@ -176,7 +176,7 @@ class HistogramSeries implements Histogram, Series {
   }
 }
 
-/** A family in the form that prom-client's registry expects. */
+/** Converts a metric with all its labelled series to the object that prom-client's registry expects. */
 function exposed({ name, help, type, series }: Family): MetricObject & {
   get(): Promise<MetricObject & { readonly values: readonly Sample[] }>;
 } {

@@ -1,4 +1,4 @@
-/** Creates the ports through which a node reaches others and is reached, with their TLS. */
+/** Sets up a node's networking: the gRPC transport, TCP sockets and TLS. */
 import type { CertificateExpiry, Ports, Sockets, TokenVerifier } from '@relevo/base/ports';
 import { GrpcTransport } from './grpc-transport.ts';
 import type { GrpcTransportOptions } from './grpc-transport.ts';

@@ -1,6 +1,6 @@
 /**
- * The TLS of a node, for connections in both directions. When its files change, open connections
- * stay, unless their peer's CA was dropped.
+ * TLS for a node's incoming and outgoing connections. When the certificate files change, existing
+ * connections stay open, unless the CA of their peer is no longer trusted.
  */
 import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -78,8 +78,9 @@ export class NodeTls {
   }
 
   #server(requestCert: boolean): Server {
-    // Accept bad certificates here: the application protocol refuses them, and can say why.
-    // `http/1.1` comes first because HTTP clients also offer `h2`, which is meant for gRPC.
+    // Finish the handshake even with a bad client certificate, so that the protocol above can
+    // refuse the client with a clear error. Prefer `http/1.1` in ALPN: `h2` is served only for
+    // gRPC, but plain HTTP clients offer both.
     const options = {
       requestCert,
       rejectUnauthorized: false,

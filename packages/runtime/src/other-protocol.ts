@@ -13,7 +13,7 @@ import type { TlsConnect } from './tls-connect.ts';
 const ANSWER_MS_MAX = 3_000;
 const ANSWER_BYTES = 'HTTP/1.1 200'.length;
 
-/** Resolves to undefined if the port serves gRPC, may do so later, or gives no known answer. */
+/** Detects whether an address serves Kafka's protocol or HTTP instead of gRPC. Undefined if not, or if unsure. */
 export async function otherProtocolAt(
   address: string,
   tls: TlsConnect | undefined,
@@ -24,7 +24,7 @@ export async function otherProtocolAt(
   if (first.length > 0 && !String(first).startsWith('HTTP/')) return undefined;
   const readiness = `GET /readyz HTTP/1.1\r\nhost: ${address}\r\n\r\n`;
   const isKafka = isKafkaAnswer(await ask(KAFKA_QUESTION));
-  // A status from 500 on can come from a proxy or from a shared port whose broker is still starting.
+  // A 5xx status proves nothing: a proxy or a starting broker can send it on a gRPC port too.
   if (!isKafka && !/^HTTP\/1\.[01] [1-4]/.test(String(await ask(readiness)))) return undefined;
   // Try HTTP/2 again: a port for several protocols may have begun to serve gRPC in the meantime.
   if (isHttp2Answer(await ask(HTTP2_QUESTION))) return undefined;

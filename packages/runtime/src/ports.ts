@@ -26,7 +26,7 @@ export interface PortsOptions {
   readonly network?: NetworkOptions;
 }
 
-/** All ports, with the extra methods of the Node.js implementations. */
+/** The process's I/O interfaces (`Ports`), typed as their Node.js implementations, which have extra methods. */
 export interface ProcessPorts extends Ports, Network {
   readonly logger: ClosableLogger;
   readonly metrics: PromMetrics;
@@ -60,7 +60,7 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
   };
 }
 
-/** Rejections are logged at most this often. */
+/** The minimum time between two warnings that a client was refused because of a limit. */
 const REFUSAL_LINE_MS = 10_000;
 
 function connectionLimiter(

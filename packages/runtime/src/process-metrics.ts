@@ -81,7 +81,7 @@ export function processMetrics(): readonly ProcessMetric[] {
 }
 
 function utilizationReader(): () => number {
-  // The first collection covers the time since the start.
+  // Start from zero, so that the first reading covers the time since the process began.
   let before = { idle: 0, active: 0, utilization: 0 };
   return () => {
     const now = performance.eventLoopUtilization();

@@ -1,4 +1,7 @@
-/** Requests to another schema registry, or to a token endpoint. Redirects are not followed, because the login would go with them. */
+/**
+ * HTTP requests to an external schema registry or token endpoint. Redirects could leak the login
+ * and are not followed.
+ */
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -6,7 +9,7 @@ import type { RegistryAnswer, RegistryGet, RegistryRequest } from '@relevo/domai
 
 const TIMEOUT_MS = 30_000;
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
-/** Hosted registries limit the rate of requests. */
+/** The HTTP statuses after which a request is retried: rate limiting and temporary outages. */
 const BUSY_STATUSES = [429, 502, 503, 504];
 const RETRY_DELAYS_MS = [200, 1_000, 3_000, 10_000];
 const REGISTRY_HEADERS = {

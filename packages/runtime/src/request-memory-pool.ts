@@ -9,7 +9,7 @@ const ARRIVING_BYTES_MAX = 80 * 1024 * 1024;
 /** While other messages wait, a caller must send `PROGRESS_BYTES_MIN` within this time. */
 const RATE_WINDOW_MS = 2_000;
 const PROGRESS_BYTES_MIN = 256 * 1024;
-/** A fully received message may wait for its handler through this many periodic checks. Then its call fails. */
+/** A call fails if it holds up others for this many checks, because its handler has not taken its message. */
 const IDLE_REVIEWS_MAX = 15;
 
 export interface LargeMessage {
@@ -21,7 +21,7 @@ export interface LargeMessage {
 }
 
 interface Turn {
-  /** How many bytes were missing at the last rate check, or Infinity before the first. */
+  /** How many bytes of the message had not arrived at the last progress check. Infinity before the first. */
   missingBytes: number;
   idleReviews: number;
 }

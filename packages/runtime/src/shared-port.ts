@@ -25,8 +25,8 @@ import type { ToldAddresses } from './proxy-header.ts';
 export type Protocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
 
 /**
- * Gets a paused connection with everything that has arrived. `told`: the addresses in a header of the PROXY protocol,
- * which has been removed.
+ * Hands a new connection to a protocol's server. The socket is paused, and its first bytes are
+ * still unread. If it began with a PROXY protocol header, `told` has that header's addresses.
  */
 export type TakeSocket = (socket: Socket, told: ToldAddresses | undefined, origin: Origin) => void;
 
@@ -50,7 +50,10 @@ const TLS_ALERT = Uint8Array.of(0x15, 3, 3, 0, 2, 2, 10);
 
 /** A connection is closed if its protocol is still unknown after this time. */
 const FIRST_BYTES_MS = 10_000;
-/** The most connections of unknown protocol, and the most that await a TLS handshake. The oldest is closed. */
+/**
+ * The limit on connections that wait for protocol detection, and separately on those that wait for
+ * a TLS handshake. Beyond it, the oldest waiting connection is closed.
+ */
 const UNDECIDED_MAX = 1_000;
 
 export class SharedPort {
@@ -126,7 +129,7 @@ export class SharedPort {
     else take(socket, told, { host, tls });
   }
 
-  /** Counts the connection as undecided, until the returned function is called. */
+  /** Subjects a connection of unknown protocol to a timeout and a count limit. The returned function lifts both. */
   #limit(socket: Socket): () => void {
     addWithinLimit(this.#undecided, socket);
     const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_MS);
@@ -140,7 +143,8 @@ export class SharedPort {
 
   async #handshakeTurn(socket: Socket, host: string): Promise<void> {
     addWithinLimit(this.#queued, socket);
-    // Budget event-loop time per port, so that a node does not wait behind clients' handshakes.
+    // Each port gets its own queue, so that handshakes of nodes do not wait behind those of
+    // clients.
     const request = `TLS handshake at ${this.address}`;
     await this.#options.tls?.threadBudget.turn({ ...NO_CLIENT, host }, request);
     this.#queued.delete(socket);
@@ -169,8 +173,8 @@ function addWithinLimit(sockets: Set<Socket>, socket: Socket): void {
 }
 
 /**
- * Reads until `recognise` has an answer, and puts back all but the `used` bytes. The socket is paused then.
- * It is closed if `recognise` throws.
+ * Reads a socket's first bytes until `recognise` returns a result. Then pauses the socket, and
+ * pushes the bytes back, except the first `used` ones. Closes the socket if `recognise` throws.
  */
 function peek<Found>(
   socket: Socket,

@@ -36,7 +36,7 @@ export class NodeSockets implements Sockets {
   readonly #clients: ConnectionLimiter | undefined;
   readonly #ports: ListenPorts | undefined;
 
-  /** `clients` counts the connections that others open. */
+  /** `clients` limits the number of incoming connections. */
   constructor(clients?: ConnectionLimiter, ports?: ListenPorts) {
     this.#clients = clients;
     this.#ports = ports;
@@ -52,8 +52,8 @@ export class NodeSockets implements Sockets {
     const open = new Set<NetSocket>();
     const shared = this.#ports?.at(address) ?? (webSocket && new SharedPort(address));
     if (shared !== undefined) {
-      // On its own port, a protocol gets all connections, so that it can tell clients of other
-      // protocols what is wrong.
+      // If the port is not shared, accept WebSocket requests for any subprotocol, so that a client
+      // that asks for a wrong one gets a helpful error.
       const isAlone = webSocket !== undefined && this.#ports?.isShared(address) !== true;
       const upgraded =
         webSocket &&
@@ -172,7 +172,7 @@ function handshakeFailure({ code = '', message }: NodeJS.ErrnoException): string
     : `the TLS handshake failed (${code || message}); check that this port uses TLS`;
 }
 
-/** Connections that are not used for the longest time are closed first if there are too many. */
+/** Reports a socket's activity to the limiter, which closes the least recently used connections first. */
 function watchUse(socket: NetSocket, peer: string, clients: ConnectionLimiter): void {
   let notedMs = -Infinity;
   socket.on('data', () => {
@@ -193,7 +193,7 @@ async function closeServer(
   await isClosed;
 }
 
-/** Resolves when all are closed, at the latest after `graceMs`. */
+/** Waits until all sockets are closed. Those still open after `graceMs` are destroyed. */
 async function untilClosed(open: ReadonlySet<NetSocket>, graceMs: number): Promise<void> {
   const closed = [...open].map(
     (socket) => new Promise<void>((resolve) => socket.once('close', () => resolve())),
@@ -220,7 +220,7 @@ class Connection implements Socket {
   #peer: string;
   #local: string;
   #isProxied = false;
-  /** The first bytes of the connection, kept until it is known whether they are a PROXY header. */
+  /** Buffers the connection's first bytes until it is clear whether they are a PROXY protocol header. */
   #first: Uint8Array | undefined;
 
   constructor(socket: NetSocket, handler: SocketHandler, opening: Opening, origin?: Origin) {
@@ -237,7 +237,7 @@ class Connection implements Socket {
     };
     socket.on('data', arrived);
     socket.on('drain', () => events.onDrain?.());
-    // On an error, Node.js would drop the bytes received during a pause. `close` follows.
+    // After an error, deliver the bytes that a paused socket has buffered. Node.js would drop them.
     socket.on('error', () => {
       for (let unread: unknown; Buffer.isBuffer((unread = socket.read()));) arrived(unread);
     });

@@ -20,7 +20,7 @@ const STEP_BYTES = 2 ** 23;
 const PAUSE_MS = 10;
 /** The most files that wait to be freed gradually, each with a descriptor. Further ones are freed at once. */
 const WAITING_MAX = 64;
-/** The most files that one removal keeps open. The removal itself frees the others, which blocks. */
+/** How many files of one deletion may have their space freed gradually. The rest are freed synchronously. */
 const OPENED_MAX = 256;
 
 const truncateOffLoop = promisify(ftruncate);
@@ -42,7 +42,7 @@ export class SpaceFreer {
   /** Runs `remove`, which unlinks `paths` below `directory`, and then frees their space gradually. */
   around(paths: readonly string[], directory: string, remove: () => void): void {
     const open: number[] = [];
-    // Windows cannot replace a file that is open.
+    // Open no files on Windows, where an open file cannot be replaced.
     for (const path of process.platform === 'win32' ? [] : paths) {
       if (open.length === OPENED_MAX) break;
       open.push(...openIfLarge(path));
@@ -79,7 +79,7 @@ export class SpaceFreer {
   }
 }
 
-/** Returns no descriptor for a small file, or if it cannot be opened: the removal reports real problems. */
+/** Opens the file if it is large, and returns its descriptor. Otherwise, or after an error, returns `[]`. */
 function openIfLarge(path: string): number[] {
   try {
     const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;

@@ -23,12 +23,12 @@ export class Allowance {
   #turn = -1;
   #usedMs = 0;
 
-  /** `goOn` is called in the next turn after the allowance was used up. */
+  /** `goOn` resumes the stream. It is called one event-loop turn after the stream has run out of time. */
   constructor(goOn: () => void) {
     this.#goOn = goOn;
   }
 
-  /** Delivers one message. False: the allowance is used up, wait for `goOn`. */
+  /** Runs `handOn` and measures its time. Returns false if the stream must pause until the next event-loop turn. */
   use(handOn: () => void): boolean {
     if (this.#turn !== currentTurn()) {
       this.#turn = turn;

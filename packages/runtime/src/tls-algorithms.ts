@@ -15,7 +15,7 @@ export interface TlsAlgorithms {
 /** A pseudo cipher suite that Java configurations list. It is ignored, because OpenSSL sends it by itself. */
 const RENEGOTIATION_SIGNAL = 'TLS_EMPTY_RENEGOTIATION_INFO_SCSV';
 
-/** Builds TLS options; as in Java, a version without a suite is off. Throws if no handshake could succeed. */
+/** Builds Node's TLS options. TLS versions with no usable cipher suite are disabled; throws if none is left. */
 export function algorithmOptions(
   { protocols, cipherSuites }: TlsAlgorithms,
   keyType: string,
@@ -61,7 +61,7 @@ function openSslName(given: string): string {
 
 /** OpenSSL skips an unknown name in a list, so each one is tried alone. */
 function isSupported(name: string): boolean {
-  // OpenSSL also takes patterns, and suites without encryption or without certificates.
+  // Reject patterns such as `HIGH`, and suites that lack encryption or certificates.
   if (!/^\w+[-_][\w-]+$/.test(name) || /NULL|PSK|SRP|^A(EC)?DH/.test(name)) return false;
   try {
     createSecureContext({ ciphers: name });

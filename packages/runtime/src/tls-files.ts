@@ -22,7 +22,7 @@ export interface TlsSettings extends TlsAlgorithms {
   readonly keyPassword: string;
   /** The hosts that the node advertises for its listeners with TLS. */
   readonly hosts: readonly string[];
-  /** The subjects by which nodes know each other. Empty: they do not ask for certificates. */
+  /** The certificate subjects that identify cluster nodes. If empty, nodes need no client certificates. */
   readonly nodeSubjects: readonly string[];
 }
 
@@ -60,7 +60,7 @@ export function tlsMaterial(settings: TlsSettings, contents: readonly Uint8Array
 export const pemText = (bytes: Uint8Array): string =>
   savedText(bytes, { lenient: true })
     .replaceAll(/\s*[\r\n]\s*/g, '\n')
-    // `cat` joins files that lack a last line feed.
+    // Start each PEM block on a new line. Concatenated files may have no line break between them.
     .replaceAll(/\uFEFF?-----BEGIN /g, '\n-----BEGIN ')
     // In OpenSSL's traditional format, an empty line ends the headers of an encrypted key.
     .replace(/^DEK-Info:.*\n/m, '$&\n');

@@ -21,8 +21,8 @@ export async function problemsOf(
   const problems = new Map<string, string>();
   const add = (check: string, problem: string): void =>
     void problems.set(check, `the certificate in ${files.certificate} ${problem}`);
-  // A test handshake reports only its first error, which may be an old, tolerated one that hides a
-  // new one. So each likely cause is also checked separately.
+  // The test handshake reports only its first error. If it fails, check each likely cause too, so
+  // that a problem that the old certificate already had does not hide a new one.
   const error = await handshakeError(material);
   if (error !== undefined) {
     for (const link of chain) {

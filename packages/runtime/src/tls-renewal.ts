@@ -1,7 +1,7 @@
 /**
- * Follows the TLS files of a node. They are polled, because watching misses the swapped links of
- * Kubernetes' secrets. New contents count when two polls agree, and are used unless they have a problem
- * that the working ones do not have. At the start nothing better is at hand, so a problem is only logged.
+ * Reloads a node's TLS files when they change. It polls them, because file watchers miss how
+ * Kubernetes updates secrets, and waits until two polls agree. New files are rejected if they have
+ * a problem that the current ones do not have. At startup, such problems are only logged.
  */
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -28,7 +28,7 @@ export class TlsRenewal {
   /** The contents of the TLS files at the last poll. `#handled` has the contents last accepted or refused. */
   #polled: string;
   #handled: string | undefined;
-  /** When a refused certificate becomes valid. */
+  /** When to try the rejected TLS files again, because a certificate in them becomes valid then. */
   #retryMs = Infinity;
 
   /** Throws an Error that says what is wrong with the files. */
@@ -87,7 +87,7 @@ export class TlsRenewal {
     if (!tried.includes(contents.join())) await this.#adopt(contents);
   }
 
-  /** Uses the contents, or returns why not. */
+  /** Switches to these contents of the TLS files. Returns the reason if they are rejected. */
   async #adopt(contents: Contents): Promise<string | undefined> {
     if (!contents.every((one) => typeof one !== 'string'))
       return contents.find((one) => typeof one === 'string');

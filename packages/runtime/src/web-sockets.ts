@@ -16,7 +16,7 @@ export type Addresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
 /** Takes a paused connection that `asksFor` has matched. */
 export type Upgrade = (socket: NetSocket, addresses: Addresses) => void;
 
-/** Matches the whole head of a GET request: one that offers one of these subprotocols, or any if they are undefined. */
+/** Recognises a WebSocket request for one of `subprotocols`. If that is undefined, any GET request matches. */
 export const asksFor =
   (subprotocols: readonly string[] | undefined): ProtocolMatcher =>
   (bytes) => {
@@ -62,7 +62,7 @@ export async function webSocketServer(
     upgrades.handleUpgrade(request, socket, head, (webSocket) => {
       const addresses = known.get(socket);
       if (addresses === undefined) return webSocket.terminate();
-      // The library keeps a message until it is complete.
+      // `ws` buffers each message until it is complete, so count those bytes against a limit.
       const holder = { close: () => socket.destroy() };
       const release = (): void => incomplete.remove(holder);
       socket.prependListener('data', ({ length }: Buffer) => incomplete.add(holder, length));
@@ -102,18 +102,19 @@ function serve(
     webSocket.close(CLOSE_CODES.unsupportedData, 'send binary messages');
     socket.destroySoon();
   });
-  // Pongs must not pile up for a client that does not read.
+  // Answer pings only while the socket's buffer has room, or pongs could fill the memory.
   webSocket.on('ping', (bytes) => socket.writableNeedDrain || webSocket.pong(bytes));
   webSocket.on('error', () => socket.destroySoon()).once('close', () => events.onEnd());
   socket.on('drain', () => events.onDrain?.());
   watchProgress(webSocket, socket, () => events.onProgress?.());
 }
 
-/** Pings and pongs are no progress, because a proxy may send them for a client that is gone. */
+/** Calls `onProgress` while part of a message arrives. Pings do not count, since a proxy may send them. */
 function watchProgress(webSocket: WebSocket, socket: NetSocket, onProgress: () => void): void {
   let pendingBytes = 0;
   for (const event of ['message', 'ping', 'pong']) webSocket.on(event, () => (pendingBytes = 0));
-  // `ws` parses each chunk between these two listeners, so the second sees only unfinished data.
+  // Add each chunk's size before `ws` parses it. A completed frame resets the count, so the second
+  // listener sees only the bytes of an unfinished message.
   socket.prependListener('data', ({ length }: Buffer) => (pendingBytes += length));
   socket.on('data', () => {
     if (pendingBytes > CONTROL_FRAME_BYTES_MAX) onProgress();

@@ -40,7 +40,7 @@ export class WindowsDisk extends NodeDisk {
   override rename(from: string, to: string): void {
     const moved = this.#within(from);
     const replaced = this.#within(to).filter(({ isRemoved }) => !isRemoved);
-    // Readers of a replaced file go on with the old content, through a second name.
+    // Keep the overwritten file under a hard link, so that its open readers can go on reading it.
     const kept = `${to}.${process.hrtime.bigint()}.tmp`;
     try {
       if (replaced.length > 0) linkSync(to, kept);

@@ -5,7 +5,7 @@
  */
 import { malformed } from '@relevo/record/compression';
 
-/** For each state of an FSE decoder: its symbol, and the next state as `base` plus so many `bits`. */
+/** A decoding table of zstd's entropy coder (FSE). The next state is `base` plus the next `bits` input bits. */
 interface Table {
   readonly log: number;
   readonly states: readonly { symbol: number; bits: number; base: number }[];
@@ -101,7 +101,7 @@ export class ZstdBlocks {
     return tableOf(log, weights);
   }
 
-  /** The sequences are read backwards, from the last set bit of the block. */
+  /** Sums the match lengths of a block's sequences. zstd stores their bits backwards, from the block's end. */
   #matchLengths(count: number): number {
     const block = this.#block;
     let at = 8 * block.length + 23 - Math.clz32(block.at(-1) ?? 0);

@@ -1,6 +1,6 @@
 /**
- * Whether zstd frames fit into a limit, which the library cannot be given. A frame need not state
- * its size, and may lie about it, so the blocks are added up. See RFC 8878, section 3.1.
+ * Checks that zstd data decompresses within a size limit, which the zstd library cannot enforce. A
+ * frame's stated size may be missing or false, so its blocks are added up (RFC 8878, section 3.1).
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
@@ -10,7 +10,7 @@ import { ZstdBlocks } from './zstd-block.ts';
 const MAGIC = 0xfd2fb528;
 const SKIPPABLE_MAGIC = 0x184d2a50;
 const BLOCK_BYTES_MAX = 128 * 1024;
-/** The code for 128 MiB. Streaming decoders refuse larger windows, but the WebAssembly library would not. */
+/** A window of 128 MiB, encoded as in a frame header. It is the largest that streaming zstd decoders accept. */
 const WINDOW_CODE_MAX = 17 << 3;
 const WINDOW_EXPONENT_2_GIB = 21;
 const SINGLE_SEGMENT = 0x20;
@@ -19,10 +19,10 @@ const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const;
 const CONTENT_SIZE_BYTES = [0, 2, 4, 8] as const;
 const REPEATED_BLOCK = 1;
 const COMPRESSED_BLOCK = 2;
-/** Measuring yields to the event loop after this much output. Each block adds a fixed cost for its tables. */
+/** Computing the decompressed size yields to the event loop after about this many bytes. */
 const TURN_BYTES = 512 * 1024;
 const BLOCK_BYTES_MIN = 1024;
-/** Older SDKs refuse zstd data that would exceed this size if each block decompressed to its maximum. */
+/** Older SDKs estimate the output from the maximum size of each zstd block, and refuse estimates above this. */
 const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 
 /** Rejects with a BatchError if the data is malformed. */
@@ -33,21 +33,21 @@ export async function zstdFits(
 ): Promise<boolean> {
   const fits = async (limit: number, exact?: ZstdBlocks): Promise<boolean> =>
     (await sizeBound(bytes, limit, { exact })) <= limit;
-  // Usually it is enough that the largest possible blocks would fit.
+  // First try a cheap upper bound, which assumes that each block has its maximum size.
   if (await fits(maxBytes)) return true;
   if (!(await fits(maxBytes, new ZstdBlocks()))) return false;
   if (!(await fits(EARLIER_BOUND_BYTES_MAX))) onProblem?.('irregular');
   return true;
 }
 
-/** Returns frames with the same content that the WebAssembly library can read, and the room that it needs. */
+/** Adapts zstd data to the WebAssembly decoder's quirks, and computes the size of its output buffer. */
 export async function zstdForWasm(
   bytes: Uint8Array,
   maxBytes: number,
 ): Promise<{ frames: Buffer; roomBytes: number }> {
-  // The library makes room only for the size that the first frame states, although more may follow.
+  // The decoder would size its buffer for the first frame alone. Prepend one that states no size.
   const frames = Buffer.concat([EMPTY_FRAME_WITHOUT_SIZE, bytes]);
-  // The library refuses a 2 GiB window, which 64-bit decoders accept and no batch can fill.
+  // The decoder refuses a 2 GiB window. Lower it to 128 MiB, which is enough for any batch.
   const onWindow = (at: number): void => {
     if (frames.readUInt8(at) >> 3 === WINDOW_EXPONENT_2_GIB) frames[at] = WINDOW_CODE_MAX;
   };
@@ -56,7 +56,7 @@ export async function zstdForWasm(
 
 interface BoundOptions {
   readonly exact?: ZstdBlocks | undefined;
-  /** Gets the position of each frame's window descriptor. */
+  /** Called for each frame with the position of the header byte that holds the window size. */
   readonly onWindow?: (at: number) => void;
 }
 

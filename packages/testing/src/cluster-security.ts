@@ -1,4 +1,4 @@
-/** The certificates and secrets of a secure cluster. Each start has new ones, so none expires in a kept directory. */
+/** Creates the certificates and secrets of a secure test cluster. They are new at each start, so they never expire. */
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 /**
- * Where a cluster keeps its data. A temporary directory goes away with the cluster, also when the
- * process ends without `stop`. A directory of the user stays, and has a file with what another
- * cluster needs to continue with it.
+ * Manages a test cluster's data directory. A temporary one is removed when the cluster stops or the
+ * process ends. One that the user has chosen stays, with a file that saves the cluster's id and
+ * ports, so that a later `startCluster` can continue with the data.
  */
 import { randomBytes } from 'node:crypto';
 import {
@@ -112,13 +112,13 @@ interface Description {
    * one with a new address must wait for its last session to expire.
    */
   readonly ports: readonly number[];
-  /** Missing in directories from before Relevo served Kafka clients. */
+  /** The brokers' Kafka protocol ports. Missing if an earlier release wrote this file. */
   readonly kafkaPorts?: readonly number[];
-  /** Missing in directories from before these brokers served HTTP. */
+  /** The brokers' HTTP ports. Missing if an earlier release wrote this file. */
   readonly httpPorts?: readonly number[];
-  /** Missing in directories from before Relevo served MQTT. */
+  /** The brokers' MQTT ports. Missing if an earlier release wrote this file. */
   readonly mqttPorts?: readonly number[];
-  /** The initial number of brokers. It and `removed` are missing in directories from before clusters could grow. */
+  /** The number of brokers that the cluster began with. Missing if an earlier release wrote this file. */
   readonly founders?: number;
   readonly removed?: readonly number[];
 }

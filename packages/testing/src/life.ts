@@ -27,7 +27,7 @@ export class Life {
     });
   }
 
-  /** Like `outcome`, for I/O that the operating system continues after the kill. `end` waits for it. */
+  /** Wraps I/O that cannot be cancelled. A killed broker never gets the result, but the cleanup waits for it. */
   outcomeOfSystem<Value>(work: Promise<Value>): Promise<Value> {
     this.#running.add(work);
     const over = (): unknown => this.#running.delete(work);

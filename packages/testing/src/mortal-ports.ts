@@ -1,6 +1,6 @@
 /**
- * The ports of a broker that can be killed although it shares its process with others. SIGKILL ends
- * a process between two instructions; here it ends a broker between two events.
+ * Wraps a broker's disk, network and timers so that a test can "kill" the broker without ending the
+ * process. The kill takes effect between two events of the event loop.
  */
 import { setMaxListeners } from 'node:events';
 import type { ObjectStore } from '@relevo/base/object-store';

@@ -116,7 +116,7 @@ function heardUntilDeath<In>(events: StreamEvents<In>, life: Life): StreamEvents
     onEnd: (error) => {
       if (life.alive) events.onEnd(error);
     },
-    // Keep `onHalfClose` absent if it was, because its presence changes behaviour (`StreamEvents`).
+    // Define `onHalfClose` only if the original does: streams act differently when it exists.
     ...(events.onHalfClose !== undefined && {
       onHalfClose: () => {
         if (life.alive) events.onHalfClose?.();

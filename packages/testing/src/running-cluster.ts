@@ -9,8 +9,8 @@ import { BROKERS_MAX, isWhole, wrong } from './options.ts';
 import type { TestCluster } from './test-cluster.ts';
 
 /**
- * Limits of `partitionLeader`. Shorter than the 5 s after which vitest and jest end a test, so that
- * the test fails with our message.
+ * How long `partitionLeader` waits for a leader. It is below the 5 s test timeout of vitest and
+ * jest, so that the test fails with our more helpful message.
  */
 const LEADER_WAIT_MS = 4000;
 const TOPIC_WAIT_MS = 500;

@@ -18,10 +18,10 @@ const PORT_ATTEMPTS_MAX = 5;
 const PROBE_TIMEOUT_MS = 5000;
 
 /**
- * Starts brokers in this process and resolves when all of them serve clients. They are those that
- * production runs, with real consensus and replication. Call `stop` at the end. Rejects with a
- * TypeError for a wrong option, and otherwise with an Error that says which broker did not start
- * and why; then nothing stays behind.
+ * Starts real brokers in this process, with real consensus and replication, and resolves when all
+ * of them serve clients. Call `stop` at the end. Rejects with a TypeError for a wrong option. If a
+ * broker does not start, it cleans up and rejects with an Error that names the broker and the
+ * reason.
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<TestCluster> {
   const checked = checkedOptions(options);

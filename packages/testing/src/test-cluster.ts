@@ -60,10 +60,10 @@ export interface TestCluster {
   kill(id: number): Promise<void>;
 
   /**
-   * Starts a broker again, with its data and its address. If it still runs, it is shut down first,
-   * as SIGTERM does. Resolves when it serves clients. After the death of most controllers (brokers 1
-   * to 3), no broker can do that until most of them run again: then it resolves as soon as the broker
-   * listens, so all brokers can be restarted one after the other.
+   * Restarts a broker with its data and its address. A running one is first shut down, as by
+   * SIGTERM. Resolves when the broker serves clients. That is impossible while a majority of the
+   * controllers (brokers 1 to 3) is down. In that case it resolves as soon as the broker listens,
+   * so that you can restart all brokers one after the other.
    */
   restart(id: number): Promise<void>;
 

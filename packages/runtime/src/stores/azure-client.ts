@@ -53,12 +53,12 @@ const transport = (account: Account, http: StoreHttp): IHttpClient => ({
       signal,
       () => http.send(signed, signal),
       async (response) => {
-        // A success needs Azure's request id, or any web server would seem to store objects.
+        // Require Azure's request id header, so that a 200 from some other web server is an error.
         if (response.status < 300 && 'x-ms-request-id' in response.headers) return response;
         throw errorOf(response, account);
       },
     );
-    // The library does not export its class of headers.
+    // Azure's library does not export its headers class, so clone an instance and empty it.
     const headers = request.headers.clone();
     for (const name of headers.headerNames()) headers.remove(name);
     for (const [name, value] of Object.entries(received)) headers.set(name, String(value));
@@ -88,7 +88,7 @@ const tokensOf = (identity: Identity, http: StoreHttp): TokenCredential => ({
 async function credentialOf(identity: Identity, http: StoreHttp): Promise<TokenCredential> {
   const { EnvironmentCredential, ManagedIdentityCredential, WorkloadIdentityCredential } =
     await import('./azure-library.ts');
-  // Discovery would ask the public cloud about AZURE_AUTHORITY_HOST, which a private cloud cannot reach.
+  // Turn off instance discovery: it calls Azure's public cloud, which a private one cannot reach.
   const options = { agent: http.tlsAgent, disableInstanceDiscovery: true };
   if (identity === 'workload identity') return new WorkloadIdentityCredential(options);
   if (identity === 'service principal') return new EnvironmentCredential(options);

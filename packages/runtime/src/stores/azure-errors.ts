@@ -1,4 +1,4 @@
-/** What Azure's failures mean. Only their codes are quoted, because their texts can have signatures. */
+/** Converts Azure's errors to StoreErrors. It leaves out Azure's messages, which can contain secret signatures. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
@@ -42,7 +42,7 @@ export function errorOf({ status, headers, body }: Response, account: Account): 
   return new StoreError('REFUSED', `${answer}; ${ADVICE.get(code) ?? otherwise}`);
 }
 
-/** The error of an identity that got no token. Entra ID gives each of its refusals a number. */
+/** Converts a failed token request to a StoreError. `AADSTS…` is the error code with which Entra ID refuses. */
 export function tokenErrorOf(error: unknown, identity: Identity): StoreError {
   const text = messageOf(error);
   const refusal =

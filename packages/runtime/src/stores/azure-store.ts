@@ -12,7 +12,7 @@ import type { CallOptions, Operation } from './calls.ts';
 import { StoreHttp, TIMEOUT_MS, md5, rethrowTransient } from './store-http.ts';
 import type { StoreHttpOptions } from './store-http.ts';
 
-/** The library parses a page in one turn of the event loop, so pages are far below Azure's 5,000. */
+/** The page size of listings. Azure allows 5,000, but parsing such a page would block the event loop. */
 const PAGE_OBJECTS_MAX = 250;
 
 export type AzureOptions = AccountOptions & Pick<StoreHttpOptions, 'idleTimeoutMs' | 'signal'>;
@@ -49,7 +49,7 @@ export class AzureStore implements ObjectStore {
         await blob.upload(Readable.from(parts), lengthOf(parts), { abortSignal, blobHTTPHeaders });
       } catch (error) {
         if (!(error instanceof StoreError && error.isLocked)) throw error;
-        // An earlier attempt may have arrived, and an immutable container refuses to replace its blob.
+        // The blob exists and is immutable. If it has our content, an earlier attempt succeeded.
         const stored = await this.get(key).catch(rethrowTransient);
         if (stored === undefined || (await md5([stored])) !== digest) throw error;
       }
@@ -71,7 +71,7 @@ export class AzureStore implements ObjectStore {
         chunks.push(chunk as Buffer);
       const body = concatBytes(chunks);
       if (range === undefined) return body;
-      // A proxy may ignore the range.
+      // If a proxy ignored the Range header and sent the whole blob, cut out the range here.
       const bytes = body.subarray(contentRange ? 0 : range.position).subarray(0, range.length);
       if (bytes.length < range.length) throw tooShort(range);
       return bytes.length < body.length ? bytes.slice() : bytes;
@@ -124,7 +124,7 @@ export class AzureStore implements ObjectStore {
       const client = await this.#client;
       return run(client, signal).catch((error: unknown) => {
         if (error instanceof StoreError) throw error;
-        // The library's own messages quote whole answers, which may repeat a URL with its SAS.
+        // Report only the error's name: its message may contain a URL with the secret SAS token.
         const kind = error instanceof Error ? error.name : 'unknown';
         throw new StoreError(
           'UNAVAILABLE',

@@ -8,7 +8,7 @@ export type Operation = 'write' | 'read' | 'list' | 'delete';
 export interface CallOptions {
   readonly location: string;
   readonly timeoutMs: number;
-  /** Aborts all calls to the store. */
+  /** When this signal fires, all running calls to the object store are aborted. */
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Objects as the files of a directory that several processes may share. A write goes to a file in `.tmp`, which is
- * synced and renamed. A process creates `.tmp` only once: if it is gone later, the volume was unmounted, and objects
- * must neither count as missing nor go to the disk below.
+ * An object store in a directory, which several processes may share. Each object is written to a
+ * file in the folder `.tmp`, synced and renamed. If `.tmp` disappears, the volume was unmounted.
+ * Calls then fail, instead of reporting objects as missing or writing into the bare mount point.
  */
 import { randomUUID } from 'node:crypto';
 import { mkdir, open, readdir, rename, rm, rmdir, stat, unlink } from 'node:fs/promises';
@@ -18,7 +18,7 @@ import { acquireThread, releaseThread } from './store-threads.ts';
 const TIMEOUT_MS = 60_000;
 /** A temporary file of this age belongs to a process that has died. */
 const STALE_MS = 3_600_000;
-/** A write is tried this often, because a concurrent deletion may remove the empty folder that it just created. */
+/** How often to try to move a new object into its folder. A concurrent deletion may remove an empty folder. */
 const RENAME_ATTEMPTS_MAX = 10;
 const PAGE_KEYS_MAX = 256;
 const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
@@ -195,13 +195,13 @@ async function moveFile(from: string, to: string): Promise<void> {
   }
 }
 
-/** Windows cannot sync a folder. NTFS records changes of names in its journal. */
+/** Makes a folder's entries durable. Windows cannot sync a folder, but NTFS journals such changes itself. */
 async function syncFolder(path: string): Promise<void> {
   if (process.platform === 'win32') return;
   await withFile(path, 'r', (folder) => folder.sync()).catch(unlessMissing);
 }
 
-/** Under jest, the errors of Node.js are no instances of `Error`. */
+/** Returns an error's `code`. It avoids `instanceof Error`, which is false for Node's own errors under jest. */
 const codeOf = (error: unknown): string =>
   typeof error === 'object' && error !== null && 'code' in error ? String(error.code) : '';
 

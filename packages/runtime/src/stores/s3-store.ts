@@ -1,6 +1,6 @@
 /**
- * Objects in S3, or in a store with its API. The four requests are made with `node:http`, which sends the parts of an
- * object without joining them. A body is covered by its signed Content-MD5, the one checksum that all vendors check.
+ * An object store on S3 or a compatible server. It uses `node:http`, which sends an object's
+ * buffers without concatenating them. Uploads carry Content-MD5, which all vendors verify.
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
@@ -100,7 +100,7 @@ export class S3Store implements ObjectStore {
       if (!isRetry && response.headers['server'] === 'MinIO' && codeOf(response) === 'AccessDenied')
         throw new StoreError('UNAVAILABLE', 'the write was denied');
       if (!isRetry || isTransient(this.#errorOf('write', response))) return undefined;
-      // An earlier attempt may have arrived, and a locked bucket refuses to replace its object.
+      // A bucket with object lock refuses a retry if the first attempt succeeded. Check for that.
       const stored = await this.get(key).catch(rethrowTransient);
       return stored && (await md5([stored])) === digest ? true : undefined;
     });
@@ -118,7 +118,7 @@ export class S3Store implements ObjectStore {
         throw notFound();
       if (range === undefined) return status === 200 ? body : undefined;
       if (![200, 206, 416].includes(status)) return undefined;
-      // A proxy may ignore the range.
+      // If a proxy ignored the Range header and sent the whole object, cut out the range here.
       const bytes = body.subarray(status === 200 ? range.position : 0).subarray(0, range.length);
       if (status === 416 || bytes.length < range.length) throw tooShort(range);
       return bytes.length < body.length ? bytes.slice() : bytes;
@@ -259,14 +259,15 @@ export function bucketUrl(bucket: string, options: S3Options): string {
   const { endpoint, region, addressingStyle = 'auto' } = options;
   const amazon = `https://s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`;
   const server = endpoint.replace(/\/+$/, '') || amazon;
-  // `auto` keeps a bucket with a dot out of the host name: no wildcard certificate would match.
+  // Virtual-hosted style puts the bucket into the host name. `auto` avoids it if the bucket's name
+  // has a dot, because the server's wildcard certificate would not match.
   const isVirtual =
     addressingStyle === 'auto'
       ? /^[a-z\d-]+$/.test(bucket) &&
         (endpoint === '' || VIRTUAL_HOSTS.test(new URL(server).hostname))
       : addressingStyle === 'virtual';
   const virtual = `${server.replace('://', `://${bucket}.`)}/`;
-  // A bucket in front of an IP address makes no valid URL.
+  // Fall back to path style if the endpoint is an IP address: `bucket.10.0.0.1` is no valid host.
   return isVirtual && URL.canParse(virtual) ? virtual : `${server}/${bucket}/`;
 }
 
@@ -275,7 +276,7 @@ const codeOf = ({ body }: Response): string | undefined => textsOf(utf8Decode(bo
 const isMissing = (response: Response): boolean =>
   response.status === 404 && codeOf(response) === 'NoSuchKey';
 
-/** The texts of all elements with this name. Those that are read here have neither attributes nor children. */
+/** Returns the text of each `<name>` element in the XML. Attributes and child elements are not supported. */
 const textsOf = (xml: string, name: string): string[] =>
   [...xml.matchAll(new RegExp(`<${name}>([^<]*)<`, 'g'))].map(([, text = '']) =>
     text.replaceAll(/&(#?)(\w+);/g, (all, isNumber: string, entity: string) =>

@@ -19,7 +19,7 @@ const TUNNEL_TIMEOUT_MS = 5000;
 const LOOPBACK = 'localhost,127.0.0.0/8,::1';
 
 export class StoreAgent extends https.Agent {
-  /** Why a proxy or CA environment variable had no effect, by its name. It may explain a failed connection. */
+  /** Maps environment variables, such as HTTPS_PROXY, to why they did not work. Connection errors quote this. */
   readonly problems: Map<string, string> = new Map();
 
   constructor(options: https.AgentOptions) {
@@ -61,7 +61,7 @@ export class StoreAgent extends https.Agent {
       agent: protocol === 'https:' ? new https.Agent(this.options) : new http.Agent(),
       signal,
     });
-    // Passed as a request option, `host` would also be checked against the proxy's certificate.
+    // Set `Host` only now. In the options above, Node.js would take it as the proxy's TLS name.
     request.setHeader('host', host);
     const { statusCode, socket } = await new Promise<http.IncomingMessage>((resolve, reject) => {
       request.on('connect', resolve).on('error', reject).end();
@@ -80,7 +80,7 @@ export class StoreAgent extends https.Agent {
   #connect(target: HostPort & { readonly socket?: Socket }): Socket {
     const servername = isIP(target.host) ? '' : target.host;
     const socket = connect({ ...target, servername, secureContext: this.options.secureContext });
-    // An error must not end the process while no request listens to the socket.
+    // Without a listener, an error on an unused socket would crash the process.
     return socket.on('error', () => undefined);
   }
 

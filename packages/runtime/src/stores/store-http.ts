@@ -8,7 +8,7 @@ import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { StoreAgent } from './store-agent.ts';
 
-/** The deadline of a store call with all its attempts. It fits the largest range of records at 2 Mbit/s. */
+/** The timeout of an object store call with its retries. It is enough for the largest upload at 2 Mbit/s. */
 export const TIMEOUT_MS = 300_000;
 const IDLE_TIMEOUT_MS = 15_000;
 const ATTEMPTS_MAX = 3;
@@ -28,7 +28,7 @@ export interface StoreHttpOptions {
   readonly authorityVariable: string;
   /** An attempt fails if no byte moves for this long. */
   readonly idleTimeoutMs?: number;
-  /** Closes all connections. */
+  /** When this signal fires, all connections to the object store are closed. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -46,11 +46,11 @@ export interface Response {
 }
 
 export class StoreHttp {
-  /** The pool of TLS connections, which also serves to fetch the credentials of a role. */
+  /** The pool of HTTPS connections. Requests for cloud credentials use it too. */
   readonly tlsAgent: StoreAgent;
   readonly #plainAgent: http.Agent;
   readonly #options: StoreHttpOptions & { readonly idleTimeoutMs: number };
-  /** When the store began to answer only with slow-downs, and when it last did. */
+  /** The times of the first and the latest response in the current streak of 503 or 429 responses. */
   #slowDown: { readonly firstMs: number; readonly lastMs: number } | undefined;
 
   constructor(options: StoreHttpOptions) {
@@ -124,7 +124,7 @@ export class StoreHttp {
             headers: response.headers,
             body: concatBytes(chunks),
           });
-          // A refusal can come before the whole body is sent.
+          // If the server has responded early, as with an error, stop sending the request's body.
           if (!sent.writableFinished) sent.destroy();
         });
       });
@@ -134,8 +134,8 @@ export class StoreHttp {
   }
 
   /**
-   * Returns since when the store has answered only with 503 or 429, or Infinity. All calls share
-   * this time, so new calls fail fast if a load balancer keeps answering 503 for a dead store.
+   * Returns when the current streak of 503 or 429 responses began, or Infinity if there is none.
+   * All calls share the streak, so that new calls fail fast once the store has been down for long.
    */
   #trackSlowDown(response: Response): number {
     const [nowMs, known] = [performance.now(), this.#slowDown];

@@ -1,10 +1,13 @@
 /**
- * A call to a network volume that hangs keeps its thread of libuv's pool, also after its deadline. The logs need the
- * same pool for fsyncs, so all directory stores of a process together get at most half of it.
+ * Limits directory-based object stores to half of libuv's thread pool. A call to a hung network
+ * volume blocks its thread even after a timeout, and the partition logs need threads for fsyncs.
  */
 import { StoreError } from '@relevo/base/object-store';
 
-/** The `process` key for the original UV_THREADPOOL_SIZE. The launcher sets it if its change may be too late. */
+/**
+ * Relevo's launcher changes UV_THREADPOOL_SIZE, which has no effect once libuv's pool has started.
+ * If that may be the case, it saves the previous value on `process` under this key.
+ */
 const EARLIER_SIZE = Symbol.for('relevo.earlierThreadPoolSize');
 const POOL_SIZE_DEFAULT = 4;
 const POOL_SIZE_MAX = 1024;

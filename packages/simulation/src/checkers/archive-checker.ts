@@ -1,8 +1,7 @@
 /**
- * Checks the archive in an object store. Each upload and restore point must match the committed
- * batches (B1, B2). No write or deletion may harm an object that a root still references (B3).
- * Roots are the partitions' upload pointers, the restore points, and the pins that protect a
- * restore.
+ * Checks tiered storage and backups in the object store. Each upload and restore point must match
+ * the committed batches (invariants B1, B2). No object may be changed or deleted while a partition,
+ * a restore point or a running restore still needs it (B3).
  */
 import { Buffer } from 'node:buffer';
 import { bytesEqual } from '@relevo/base/bytes';
@@ -46,11 +45,11 @@ export interface ModelPoint {
   readonly partitions: readonly ModelPartition[];
   /** The ids of the producers whose transaction was decided as a commit, but not yet completed. */
   readonly decided: ReadonlySet<number>;
-  /** The restore point has every batch that was committed before this time. */
+  /** All batches that were committed before this time are in the restore point. */
   readonly completeUntilMs: number;
 }
 
-/** The object keys that each root references, by its name. A root is a pointer, a restore point or a pin. */
+/** For each partition, restore point or running restore, the keys of the stored objects that it needs. */
 type Roots = Map<string, ReadonlySet<string>>;
 
 export class ArchiveChecker {
@@ -84,7 +83,7 @@ export class ArchiveChecker {
     });
   }
 
-  /** Lists the cluster's unreferenced objects. Those in `erased/` and the newest heartbeat are meant to stay. */
+  /** Lists the keys of the cluster's objects that garbage collection should have deleted. */
   garbage({ image }: Watched): string[] {
     const roundOf = (key: string): number => Number(key.split('-').at(-2));
     const heartbeat = this.store
@@ -121,8 +120,8 @@ export class ArchiveChecker {
     const own = [...this.#clusters.keys()].find(({ hosts }) => hosts.includes(host))?.image.archive
       ?.generation;
     const [folder, name, topicKey = ''] = key.split(/[/-]/);
-    // A new cluster writes to `clusters/` before its metadata has its archive generation. So any
-    // key there is allowed, except that of another cluster's generation.
+    // A cluster may change only objects under its own id (`generation`). A new cluster writes to
+    // `clusters/` before that id is in its metadata, so there only other clusters' ids are wrong.
     const isOwn =
       folder === 'clusters'
         ? [...this.#clusters.keys()].every(
@@ -146,7 +145,7 @@ export class ArchiveChecker {
     }
   }
 
-  /** Records the objects that a new pin protects from deletion: none if its restore point is already deleted. */
+  /** Records which objects a new pin protects. A pin keeps a restore point's data while it is being restored. */
   #pinned(key: string): void {
     const walk = new BucketWalk(this.store);
     const head = walk.pin(key);
@@ -206,7 +205,7 @@ export class ArchiveChecker {
     const seed = walk.seed(pointer);
     if (seed !== undefined) {
       const [first = cluster] = this.#clusters.keys();
-      // A restore appends records that fence old clients. Find them: the original log lacks them.
+      // Find the extra records that the restore appended to fence old clients.
       const fences = walk.blocks(seed).find(({ extent }) => extent?.key === pointer.seed?.key);
       partitions.restored(
         at,
@@ -220,8 +219,8 @@ export class ArchiveChecker {
     const isCompacted = topic.config.get('cleanup.policy')?.includes('compact') === true;
     const what = `the upload of ${partitionName(labelOf(topic), partition)}`;
     const stored = walk.batches(pointer);
-    // After a rewind (a truncation by the operator), the manifest still lists the removed records.
-    // Skip it: it was checked before, and the next leader replaces it.
+    // Skip the comparison if an operator has truncated the partition since this upload. The upload
+    // then still lists the removed records, until the next leader replaces it.
     if (listsRewound(pointer)) return;
     checkCopy(what, stored, below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
@@ -251,7 +250,7 @@ export class ArchiveChecker {
     });
     const origin = this.points.get(image.archive?.restoredFrom ?? '');
     for (const topic of image.topicsById.values()) {
-      // Skip a topic that was restored on its own: it may not have been visible yet at that time.
+      // Skip a topic that was restored individually: it may not have existed yet at this point.
       const [epoch] = lastRestoreOf(topic) ?? [];
       const cameWithCluster = origin?.partitions.some(
         (each) => each.topicId === topic.id && each.partition === 0 && each.leaderEpoch === epoch,
@@ -285,7 +284,7 @@ export class ArchiveChecker {
 const below = (commits: readonly Commit[], end: number): Uint8Array[] =>
   commits.map(({ batch }) => batch).filter((batch) => baseOffsetAt(batch) < end);
 
-/** Throws unless the store has the committed batches, or the same last values if the topic is compacted. */
+/** Throws unless the uploaded batches equal the committed ones. With compaction, only each key's last value counts. */
 function checkCopy(
   what: string,
   stored: readonly Uint8Array[],
@@ -319,8 +318,8 @@ function checkCopy(
 }
 
 /**
- * Returns the producers whose first transaction marker from offset `end` on is a commit. Compaction
- * may have treated their records as committed, although the upload ends before the marker.
+ * Returns the ids of the producers whose first transaction marker at or after offset `end` is a
+ * commit. An upload that stops at `end` lacks those markers, but compaction may have acted on them.
  */
 function committedLater(commits: readonly Commit[], end: number): Set<number> {
   const producers = new Set<number>();

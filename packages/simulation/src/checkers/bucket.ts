@@ -1,4 +1,4 @@
-/** Reads the archive straight from the store. It shares only the generated codecs with the product. */
+/** Reads tiered and backed-up data from the object store, without the broker's reading code and its possible bugs. */
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { nextOffsetAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
@@ -18,13 +18,13 @@ import type {
 import type { SimulatedStore } from '../world/simulated-store.ts';
 import { batchesIn } from './replica-checker.ts';
 
-/** The bytes before an encoded `PointHead`: its format number and its CRC. */
+/** The header of a restore point's main object has a format number and a CRC. */
 const HEAD_PREFIX_BYTES = 5;
 
 type Uploads = Pick<PartitionBackup, 'manifest' | 'startOffset'> &
   Partial<Pick<PartitionBackup, 'tail'>>;
 
-/** The keys of the copies of a `tails/` object that omit erased topics. Each can replace the original. */
+/** Erasing a topic from backups rewrites each `tails/` object without it. Lists the rewritten copies of `key`. */
 export const redactedCopies = (store: SimulatedStore, key: string): string[] =>
   key.includes('/tails/') ? store.keys(`${key.replace('/tails/', '/redacted/')}/`) : [];
 
@@ -37,7 +37,7 @@ export const originalOf = (key: string): string =>
 
 /** Follows the references between archive objects. It throws if an object is missing or damaged. */
 export class BucketWalk {
-  /** The keys of all objects that this walk has visited. */
+  /** The keys of all stored objects that were read or found to be referenced so far. */
   readonly keys: Set<string> = new Set();
   readonly #store: SimulatedStore;
 
@@ -45,7 +45,7 @@ export class BucketWalk {
     this.#store = store;
   }
 
-  /** The blocks with records from the start offset on, in order. */
+  /** Flattens a partition's manifest tree into its uploaded blocks of records from `startOffset` on, in order. */
   blocks({ manifest, startOffset, tail = [] }: Uploads): ManifestEntry[] {
     const page = manifest && ManifestCodec.decode(this.#read(manifest));
     if (page?.producers !== undefined) this.#read(page.producers);

@@ -1,4 +1,4 @@
-/** The model of the archive: the batches that a partition has committed, and what readers must get of them. */
+/** Computes from a partition's committed batches which records a consumer must get. */
 import { Buffer } from 'node:buffer';
 import { gunzipSync } from 'node:zlib';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
@@ -9,7 +9,7 @@ export interface Commit {
   readonly batch: Uint8Array;
   /** When the high watermark passed this batch. */
   readonly atMs: number;
-  /** True if the log was truncated in the middle of this empty batch. Replicas rewrite it at different times. */
+  /** True if a truncation has cut this empty batch's offset range, so that its header may differ between replicas. */
   readonly isShortened?: boolean;
 }
 

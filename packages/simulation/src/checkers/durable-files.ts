@@ -11,7 +11,7 @@ import type { DirectoryNode, GrowingBytes } from '../world/disk-image.ts';
 import { partsOf } from '../world/disk-paths.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
-/** How far a file has been read. */
+/** The byte position up to which a file has been parsed. */
 interface Progress {
   readonly file: GrowingBytes;
   readonly rewrites: number;
@@ -83,7 +83,7 @@ export function readSegment(file: GrowingBytes): {
 export function durableJournal(root: DirectoryNode): JournalReader {
   const files = numberedFiles(root, journalNumber);
   const known = journals.get(root);
-  // The order of the entries matters, so only the last file may have grown.
+  // Reuse the earlier parse only if no file has changed, except for appends to the last one.
   const isContinuation = known?.read.every(
     ({ file, rewrites, position }, at, { length }) =>
       file === files[at]?.[1] &&

@@ -1,7 +1,8 @@
 /**
- * What a start would recover of a log after a power cut that loses all that is not synced. The live entries of
- * the journal complete the segments, and the log ends at the first batch that is torn or does not continue it.
- * A real recovery at each commit would be too slow; `test/durable.test.ts` compares the two.
+ * Computes which batches of a log would survive if the power failed now. It reads the synced bytes
+ * of the segments, adds those in the write-ahead journal, and stops at the first torn batch or gap.
+ * Running the real recovery at each commit would be too slow; `test/durable.test.ts` compares the
+ * two.
  */
 import { defined } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
@@ -50,7 +51,7 @@ interface CheckedLog {
 
 /** The cached result of replaying the first `applied` journal entries of a log onto one segment. */
 interface Replay {
-  /** The other values that the cached replay depends on. If one changes, the replay starts over. */
+  /** The cache key, with values such as the file's size. If any of them changes, the journal is replayed anew. */
   readonly inputs: readonly unknown[];
   readonly batches: Uint8Array[];
   applied: number;
@@ -59,7 +60,7 @@ interface Replay {
 }
 
 const NO_FILE = new GrowingBytes();
-/** How many batches of a list are known to follow each other without a gap. The lists only grow. */
+/** Caches, for each list of batches, how many leading batches were found to have contiguous offsets. */
 const gapless = new WeakMap<readonly Uint8Array[], number>();
 const digestDirectories = new Map<string, string>();
 const replays = new WeakMap<GrowingBytes | readonly Entry[], Replay>();
@@ -70,8 +71,8 @@ export function holdsBatch(
   { name, topicId, deletedEnd = 0 }: CheckedLog,
   header: Uint8Array,
 ): boolean {
-  // An operator's rewind is emptying this log, so its files do not show where it started. Only
-  // batches that are known to be deleted pass.
+  // If an operator's truncation is in the middle of emptying this log, its files prove nothing.
+  // Return true only for batches that are known to be deleted anyway.
   const directory = durableDirectory(disk, directoryOf(dataDir, name));
   if (durableText(directory, REWIND_FILE)?.includes('emptying') === true)
     return baseOffsetAt(header) < deletedEnd;
@@ -82,7 +83,7 @@ export function holdsBatch(
   if (next <= start) return true;
   const found = batches[batches.findLastIndex((batch) => nextOffsetAt(batch) < next) + 1];
   if (found === undefined) return false;
-  // Compaction keeps the last batch of each leader epoch.
+  // Compaction may have removed this batch, but must have kept the last one of its leader epoch.
   if (next <= compactedBelow) return leaderEpochAt(found) === leaderEpochAt(header);
   return bytesEqual(found.subarray(0, header.length), header);
 }
@@ -131,7 +132,7 @@ function durablePartition(
   const stated = durableText(root, LOG_STARTS_FILE)?.split(`\n${topic} ${partition} `)[1];
   const logStart = /^\d+(?=\n)/.exec(stated ?? '')?.[0];
   const log = durableLog(directory, Number(logStart ?? 0), entries);
-  // A log that starts after its checkpointed start has lost segments, unless it was truncated.
+  // If the first segment starts above the saved log start offset, earlier segments were lost.
   const lacksSegments =
     log.start > Number(logStart ?? Infinity) && !directory.durable.has(TRUNCATION_FILE);
   return lacksSegments ? undefined : { topicId, ...log };
@@ -168,7 +169,7 @@ function joined(
   return { start, end, compactedBelow, batches };
 }
 
-/** Returns a segment's valid batches after journal entries have filled in zeroed or missing bytes. It caches them. */
+/** Returns the valid batches that a segment has once the write-ahead journal is replayed onto it. */
 function replayed(
   base: number,
   file: GrowingBytes,
@@ -188,7 +189,8 @@ function replayed(
   }
   const isOwn = ({ segment }: Entry): boolean => (segment ?? 0) === base;
   for (const entry of entries.slice(replay.applied)) {
-    // Compare the bytes: a batch with a valid CRC may still lack its offset, which no CRC covers.
+    // Replay the entry unless the file has the same bytes. A CRC check would miss a lost base
+    // offset.
     if (isOwn(entry) && !bytesEqual(file.view(entry.position, endOf(entry)), entry.records)) {
       if (entry.position !== replay.position || position < file.size)
         return filledIn(file, entries.filter(isOwn));

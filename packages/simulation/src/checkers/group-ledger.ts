@@ -29,7 +29,7 @@ interface PartitionLedger {
 
 export class GroupLedger {
   readonly #partitions = new Map<number, PartitionLedger>();
-  /** The highest number of each key whose record, and all before it, were processed. */
+  /** Records are numbered per key. This maps each key to the number up to which all were processed. */
   readonly #numbers = new Map<string, number>();
   readonly #onWrong: (error: Error) => void;
   #handed = 0;
@@ -39,12 +39,12 @@ export class GroupLedger {
     this.#onWrong = onWrong;
   }
 
-  /** Records that members got. */
+  /** The number of records that were delivered to group members. */
   get handed(): number {
     return this.#handed;
   }
 
-  /** Records that members got although they had been processed. */
+  /** The number of deliveries of records that had already been processed. */
   get repeated(): number {
     return this.#repeated;
   }

@@ -115,9 +115,9 @@ export class History {
   }
 
   /**
-   * All anomalies. `complete` lists the consumers that read the final log from start to end,
-   * `running` those that read all of it while it grew. `startOf` returns where a partition begins
-   * after retention.
+   * Returns all anomalies. `complete` names the consumers that read the whole log after the last
+   * write, and `running` those that followed it during the writes. `startOf` gives the log start
+   * offset.
    */
   check(
     complete: readonly string[],

@@ -8,7 +8,7 @@ import { topicSettings } from '@relevo/controller/topic-config';
 import { labelOf } from '@relevo/controller/topic-image';
 
 export class ImageChecker {
-  /** The image with the highest index so far. */
+  /** The newest cluster metadata that any node has applied. */
   newest: ClusterImage = EMPTY_IMAGE;
   readonly #hashes = new Map<number, string>();
   /** The index of the newest image that each node has applied. */

@@ -47,8 +47,8 @@ export class LogLineChecker {
       if (known.has(name)) yield `L4: ${process} reported twice that ${name} is offline`;
       known.add(name);
     } else if (event === 'replica roles changed') {
-      // A role change can recreate a missing log, which may then be reported offline again. If many
-      // roles change, the log line names no partitions, so forget them all.
+      // After becoming leader or follower, a replica may rightly be reported offline a second time.
+      // So forget the earlier reports: of the listed partitions, or of all if none are listed.
       if (Array.isArray(partitions)) for (const each of partitions) known.delete(String(each));
       else known.clear();
     } else if (event === 'a partition directory was set aside') {

@@ -22,7 +22,7 @@ import type { Batch, CoordinatorState, Times } from './logged.ts';
 import { logBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
-/** The first segment may have been opened in a directory with a temporary suffix. */
+/** Matches a segment's path and captures the partition name. A new directory may have a temporary suffix. */
 const SEGMENT = /\/(?!__cluster_metadata)([\w.-]+-\d+)[^/]*\/\d+\.log$/;
 const JOURNAL = /\/(journal|young-logs)\.\d+$/;
 const STATES = [
@@ -95,7 +95,7 @@ export class LogRecorder {
     return [...(this.#batches.get(partition)?.values() ?? [])];
   }
 
-  /** Rebuilds a replica's log as it was before compaction, which keeps the last batch of each leader epoch. */
+  /** Returns a replica's batches as they were first written, including those that compaction has removed. */
   logOf(replica: ReplicaOnDisk, partition: string): Appended[] {
     const headers = logBatches(replica, partition).map(({ bytes }) => readBatchHeader(bytes, 0));
     const ends = new Map<number, number>(
@@ -162,9 +162,9 @@ export function watchAppends(
   });
 }
 
-/** Calls `listener` at each sync that durably discards entries of the broker's write-ahead journal. */
+/** Calls `listener` at each fsync after which some entries of the write-ahead journal are gone for good. */
 export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
-  /** For each path that awaits a sync, a function that tells whether its change is durable. */
+  /** The journal files and directories with discarded entries, each with a test for whether that is on disk yet. */
   const awaited = new Map<string, () => boolean>();
   disk.writeListeners.add((path, bytes) => {
     const file = JOURNAL.test(path) ? disk.lookup(path) : undefined;
@@ -181,7 +181,7 @@ export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void)
     if (operation === 'remove' && JOURNAL.test(path))
       awaited.set(parentOf(path), () => disk.image.durable(partsOf(path)) === undefined);
     if (operation !== 'datasync' && operation !== 'syncDirectory') return;
-    // A sync that began before the change does not cover it.
+    // Report each sync until the discarding is really on disk, since one sync may not be enough.
     if (awaited.get(path)?.() === false) listener();
     else awaited.delete(path);
   });

@@ -1,4 +1,4 @@
-/** The contents of logs, as the checkers see them. Times are those of the world, in ms. */
+/** The checkers' decoded form of partition logs. All times are simulated milliseconds. */
 
 export type Result = 'commit' | 'abort';
 
@@ -48,7 +48,7 @@ export type Logs = ReadonlyMap<string, readonly LoggedBatch[]>;
 /** What a transaction has written to one partition. */
 export interface Span<Of extends Batch = LoggedBatch> {
   readonly batches: [Of, ...Of[]];
-  /** The producer's next marker; undefined: there is none. */
+  /** The commit or abort marker that ends this transaction, or undefined if it is still open. */
   end: Of | undefined;
 }
 

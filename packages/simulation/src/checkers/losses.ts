@@ -1,10 +1,10 @@
 /**
- * What a partition may lose if producers use acks=1, or if its topic allows unclean elections:
+ * Checks which acknowledged records a partition has lost. Only these losses are allowed:
  *
  *   acks=all   a record that the replica elected in a later, unclean election did not have
  *   acks=1     the same, or a record that was not committed when its leader was replaced
  *
- * `partition-checker.ts` sees to it that nothing else that was committed disappears.
+ * `partition-checker.ts` checks that no other committed record disappears.
  */
 import type { SendOutcome } from './history.ts';
 import type { UncleanElection } from './partition-checker.ts';
@@ -42,7 +42,8 @@ export function* checkLosses(evidence: LossEvidence): Generator<string> {
     if (send === undefined) yield `phantom: "${value}" at offset ${offset}`;
     else if (send.outcome === 'failed') yield `failed-yet-read: "${value}" at offset ${offset}`;
     if (send?.acks !== 'all') continue;
-    // A second unclean election can bring back records that the producer has since sent again.
+    // Allow duplicates after two unclean elections: the first loses a record, the producer resends
+    // it, and the second can bring back the original.
     if (seen.has(value) && uncleanElections.length > 1) continue;
     if (seen.has(value)) yield `duplicate: "${value}" at offset ${offset}`;
     else if (number < latest) yield `nonmonotonic-send: "${value}" at offset ${offset}`;

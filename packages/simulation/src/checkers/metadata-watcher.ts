@@ -1,7 +1,7 @@
 /**
- * Follows the partition metadata that every broker publishes, and compares it: at most one leader
- * per leader epoch (K1 for partitions), one state per partition epoch (K4), epochs never decrease
- * (K6), the leader is in sync, and in-sync replicas are replicas.
+ * Compares the partition metadata of all brokers. They must agree on the leader of each leader
+ * epoch (invariant K1) and the state of each partition epoch (K4). Epochs must never decrease (K6).
+ * The leader must be in the ISR, and the ISR must be a subset of the replicas.
  */
 import type { Ports } from '@relevo/base/ports';
 import { MetadataService, watchMetadataRequest } from '@relevo/rpc/gen/client/metadata';

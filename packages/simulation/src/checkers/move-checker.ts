@@ -1,4 +1,4 @@
-/** Checks what a change of the replicas may do (M1, M2), and what it must leave behind (M3). */
+/** Checks that reassignments keep enough in-sync copies, and delete the old logs (invariants M1 to M3). */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
 import { labelOf } from '@relevo/controller/topic-image';
@@ -19,7 +19,7 @@ export function* checkMoves(
     if (earlier === undefined || earlier === partitions) continue;
     for (const [number, state] of partitions.entries()) {
       const was = earlier[number];
-      // Check only single changes: one image may cover several changes of a partition.
+      // Skip the partition unless it has changed exactly once between the two metadata versions.
       if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
       if (was.replicas.every((replica) => state.replicas.includes(replica))) continue;
       count('checked: removals of replicas');
@@ -34,7 +34,7 @@ export function* checkMoves(
 
 const copiesOf = ({ isr, elr }: PartitionImage): number => isr.length + elr.length;
 
-/** Whether a reassignment has shrunk the ISR. Replicas that are still assigned but fell behind are excused. */
+/** Whether a reassignment has made the ISR smaller, not counting replicas that left it by lagging. */
 function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boolean {
   const old = before.move?.from ?? before.replicas;
   if (after.replicas.length < old.length) return false;
@@ -42,7 +42,7 @@ function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boole
   return after.isr.length + left.length < before.isr.filter((id) => old.includes(id)).length;
 }
 
-/** The logs on this disk whose partitions are on other brokers. */
+/** Reports the logs that a broker still has on disk although it is no longer a replica of their partitions. */
 export function movedLogs(image: ClusterImage, { broker, disk, dataDir }: ReplicaOnDisk): string[] {
   const view = withJournal(disk.port(), dataDir).disk;
   return [...image.storedTopics.values()].flatMap(({ storageName: topic, partitions }) =>

@@ -1,8 +1,8 @@
 /**
- * Follows the high watermark of every partition, also of the internal topics. Each batch is checked when it is committed.
- * From then on, every replica that the controller could elect must have the last committed batch on disk.
- * An unclean election takes back exactly the batches that the elected replica and the tiered part lack, and a rewind
- * those from its offset on. Nothing else does.
+ * Checks that committed batches are never lost. Once the high watermark has passed a batch, each
+ * replica that could be elected must have it on disk. There are two exceptions: an unclean election
+ * loses the batches that neither the new leader nor tiered storage has, and an operator may
+ * truncate ("rewind") a partition.
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { brokerId, partitionName } from '@relevo/base/ids';
@@ -52,9 +52,9 @@ interface Ledger extends PartitionAddress {
   readonly topicId: HeldPartition['topicId'];
   readonly name: string;
   sequences: Sequences;
-  /** By leader epoch: the incarnation of a broker that has committed records in it. */
+  /** For each leader epoch, the broker process that has committed records as its leader. */
   readonly leaders: Map<number, PartitionIo>;
-  /** By leader epoch: the lowest replication factor. A leader may not know yet that it has risen. */
+  /** The lowest replication factor during each leader epoch. A leader with stale metadata may still use it. */
   readonly factors: Map<number, number>;
   end: number;
   isTrimmed: boolean;
@@ -65,14 +65,14 @@ interface Ledger extends PartitionAddress {
   commits: Commit[];
   /** The committed batches just before each unclean election or rewind, keyed by the leader epoch after it. */
   readonly formerCommits: Map<number, readonly Commit[]>;
-  /** The batches that the partition was restored with. They are kept here until the replicas have committed them. */
+  /** The batches restored from a backup. They move to `commits` once the high watermark has passed them all. */
   seed?: readonly Commit[] | undefined;
   readonly uncleanElections: UncleanElection[];
 }
 
 export interface UncleanElection {
   readonly leaderEpoch: number;
-  /** Committed records of earlier epochs are lost from this offset on. */
+  /** The offset to which this unclean election cut the log back. Committed records from there on were lost. */
   readonly keptEnd: number;
 }
 
@@ -88,7 +88,7 @@ export class PartitionChecker {
   readonly #brokers = new Map<number, PartitionIo>();
   /** By broker, partition and offset: the batches that it has written there, newest first. */
   readonly #written = new Map<string, Uint8Array[]>();
-  /** Partition and offset of the batches of an earlier version, which had other rules for producer ids. */
+  /** The positions of batches that an earlier release wrote. Their producer ids are not checked. */
   #inherited = new Set<string | undefined>();
 
   constructor(deps: PartitionCheckerDeps) {
@@ -148,7 +148,7 @@ export class PartitionChecker {
       ledger.seed ??= batches.map((batch) => ({ batch, atMs: this.#deps.nowMs() }));
   }
 
-  /** All committed batches, also deleted ones. With `leaderEpoch`: as they were before later unclean elections. */
+  /** All committed batches, even deleted ones. Losses to unclean elections after `leaderEpoch` are ignored. */
   commits(
     { topicId, partition }: PartitionAddress,
     leaderEpoch: number = Infinity,
@@ -187,12 +187,12 @@ export class PartitionChecker {
     }
   }
 
-  /** Applies the rewinds and unclean elections of the newest image to the model. Call it for each new image. */
+  /** Call it when the metadata changes. It forgets the batches lost to unclean elections or operator truncations. */
   imageChanged(): void {
     for (const topic of this.#deps.image().storedTopics.values()) {
       for (const [number, state] of topic.partitions.entries()) {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
-        // A mirrored topic has the producers of another cluster, and its promotion forgets them.
+        // Reset the sequence checks: a mirrored topic drops its producer state when it is promoted.
         if (readOnlyTopic(this.#deps.image(), topic.id))
           ledger.sequences = new Sequences({ mayStartLate: true });
         for (const rewind of rewindsOf(topic, number))
@@ -202,7 +202,7 @@ export class PartitionChecker {
     }
   }
 
-  /** Takes back the batches that an uncleanly elected replica has on its disk, but not in the log that it leads. */
+  /** Once an uncleanly elected broker leads, forgets the committed batches that its log recovery has dropped. */
   afterEvent(broker: number): void {
     for (const ledger of this.#awaitingLeader) {
       const led = this.#brokers.get(broker)?.ledForMarkers(ledger);
@@ -324,7 +324,7 @@ export class PartitionChecker {
     rack: string,
   ): Promise<void> {
     const { report, count } = this.#deps;
-    // A follower may not know yet of an unclean election or a rewind that has taken records back.
+    // After an unclean election or a truncation, a follower may still have its old high watermark.
     const formerEnd =
       ledger.formerCommits.size === 0 ? 0 : (io.followed(ledger)?.highWatermark ?? 0);
     const last = this.commits(ledger).at(-1);
@@ -358,7 +358,8 @@ export class PartitionChecker {
     if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
     // The broker's leader state. It is undefined if the log failed right after this commit.
     const led = io.ledForMarkers(ledger);
-    // A leader that does not know of an unclean election or a rewind commits records that are already lost.
+    // Ignore a stale leader from before an unclean election or truncation: its records are lost
+    // anyway.
     if ((led?.leaderEpoch ?? -1) < uncleanEpochOf(ledger)) return;
     if ((led?.leaderEpoch ?? 0) <= ledger.rewoundEpoch) return;
     if (led !== undefined) {
@@ -401,7 +402,7 @@ export class PartitionChecker {
     const needsId = producerId >= 0 && !isCopied && !this.#inherited.has(place);
     if (needsId && !isProducerIdIssued(this.#deps.image(), producerId))
       yield `I0: ${place} has the producer id ${producerId}, which nobody was given`;
-    // A log may forget the producers of deleted records.
+    // Check sequences only while no records were deleted, since that makes a log forget producers.
     if (!ledger.isTrimmed && !isCopied)
       yield* ledger.sequences.next(place, { ...header, offset, sequence });
     ledger.end = header.nextOffset;

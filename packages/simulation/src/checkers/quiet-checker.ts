@@ -1,4 +1,4 @@
-/** Checks that an idle replica, which closes its files, notices damage to them when it reopens them (L7). */
+/** Idle replicas close their files. This checks that damage done meanwhile is noticed at reopening (invariant L7). */
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { Partition } from '@relevo/replicas/partition';
@@ -15,7 +15,7 @@ interface Brokers {
   parts(id: number): { readonly partitions: PartitionIo } | undefined;
 }
 
-/** The replicas of a running broker whose logs are open. */
+/** Returns the replicas that have an open log on this broker. Empty if the broker is not running. */
 export function replicasOn(cluster: Brokers, id: number): Partition[] {
   const partitions = cluster.serves(id) ? cluster.parts(id)?.partitions : undefined;
   if (!(partitions instanceof PartitionManager)) return [];

@@ -1,4 +1,4 @@
-/** Compares what a voter believes with the disks of all voters (K1, K2, K5). */
+/** Checks each Raft voter's term, leader and commit index against the voters' disks (invariants K1, K2, K5). */
 import { bytesEqual } from '@relevo/base/bytes';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
@@ -18,7 +18,7 @@ interface StoredVote {
 interface Committed {
   readonly index: number;
   readonly voters: readonly number[];
-  /** The voters before the event that committed the entry, which may also have begun a change of the voters. */
+  /** The voter set just before the commit. If it changed at that moment, a majority of either set is enough. */
   readonly formerVoters: readonly number[];
   readonly bytes?: Uint8Array | undefined;
 }
@@ -61,7 +61,7 @@ export class QuorumChecker {
     this.#views.set(node, view);
     if (term !== known?.term && !this.#electorates.has(`${node}/${term}`))
       this.#electorates.set(`${node}/${term}`, votersOf(view));
-    // A damaged voter starts again with a new identity. One that has stopped reports term 0.
+    // Skip damaged voters, which may start from scratch, and stopped ones, which report term 0.
     if (!this.#damage.has(node) && term > 0) {
       if (term < before.term)
         yield `K1: the term of node ${node} fell from ${before.term} to ${term}`;
@@ -122,7 +122,7 @@ export class QuorumChecker {
       yield `K2: entry ${index} is committed, but no majority has it on disk`;
   }
 
-  /** Whether a majority has the last committed entry. Remembers its bytes as soon as they are certain. */
+  /** Whether a majority of `voters` has the last committed entry on disk, with the same bytes. */
   #isStoredBy(voters: readonly number[]): boolean {
     const { index, bytes: known } = this.#committed;
     const stored = this.#intact(voters).map((voter) => storedEntry(voter, index));
@@ -167,7 +167,7 @@ function storedEntry(
   const directory = durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`);
   const [covered = 0, snapshot] =
     numberedFiles(directory, offsetBefore('.checkpoint')).at(-1) ?? [];
-  // A voter does not start with a torn snapshot, or with a gap after it.
+  // If the snapshot is corrupt, the voter could not restart, so none of its entries count.
   if (snapshot && !isReadable(() => decodeCheckpointFile(snapshot.view(), crc32c)))
     return undefined;
   if (covered >= index) return 'snapshot';

@@ -1,4 +1,4 @@
-/** Checks Z1 to Z3. It takes the racks from the plan, and uses none of the product's rules for them. */
+/** Checks the guarantees about racks (invariants Z1 to Z3), independently of the broker's own rack logic. */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -35,7 +35,8 @@ export class RackChecker {
     this.#racks = racks;
     const { world, ids, damage, monitor } = cluster;
     monitor.partitions.commitListeners.add((at, name, isr) => {
-      // A follower may have lost its disk since it reported the batch.
+      // Count damaged ISR members as having the batch: they may have lost it after acknowledging
+      // it.
       const holders = ids.filter(
         (id) => (damage.has(id) && isr.includes(id)) || monitor.partitions.hasCommitted(at, id),
       );
@@ -76,7 +77,7 @@ export class RackChecker {
       const name = labelOf(topic);
       for (const [number, state] of partitions.entries()) {
         const was = storedPartition(before, topicId, number);
-        // Check only single changes: one image may cover several changes of a partition.
+        // Skip the partition unless it has changed exactly once between the two metadata versions.
         if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
         const intact = [...was.isr, ...was.elr].filter(
           (id) => !damage.has(id) && !was.offline.includes(id) && !state.offline.includes(id),

@@ -11,7 +11,7 @@ import type { TreeNode } from '../world/disk-image.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
 const BATCH_LENGTH_AT = 8;
-/** The base offset and the length field, which the length does not count. */
+/** The bytes of a batch that its length field does not include: the base offset, and that field itself. */
 const LOG_OVERHEAD = 12;
 const LAST_OFFSET_DELTA_AT = 23;
 
@@ -52,7 +52,7 @@ export function segmentBatches(disk: SimulatedDisk, dataDir: string, name: strin
   return files.flatMap(({ name: file }) => batchesIn(disk.contents(`${directory}/${file}`), file));
 }
 
-/** The live entries of a log in the journal of a data directory. */
+/** Returns the entries of log `name` that the broker's write-ahead journal has not discarded yet. */
 function journalEntries(root: TreeNode | undefined, name: string): Entry[] {
   if (root?.kind !== 'directory') return [];
   const files = [...root.visible].flatMap(([path, node]) => {
@@ -94,7 +94,7 @@ export interface ReplicaOnDisk {
   readonly remote?: (name: string) => readonly Uint8Array[];
 }
 
-/** The batches on a replica's disk, and before them those that it leaves to the store. */
+/** Returns a replica's whole log: the batches that are only in tiered storage, then those on its disk. */
 export function logBatches({ disk, dataDir, remote }: ReplicaOnDisk, name: string): StoredBatch[] {
   const local = storedBatches(disk, dataDir, name);
   const localStart = local[0]?.baseOffset ?? Infinity;
@@ -122,7 +122,7 @@ export function compareReplicas(
     return { broker: replica.broker, batches: all.filter(isMeant) };
   });
   for (const { broker, batches } of logs) {
-    // A batch may begin before `from` and end after it.
+    // Start at the first whole batch, because offset `from` may lie in the middle of one.
     let next = from > 0 ? (batches[0]?.baseOffset ?? highWatermark) : 0;
     for (const { baseOffset, lastOffset } of batches) {
       if (baseOffset !== next) {

@@ -1,7 +1,7 @@
 /**
- * Checks A1 to A3 against a model of what the operator has asked for. The operator makes one change at a time, and
- * version N is the state after N changes. Each request and record is stamped with the version that has taken effect
- * when it is made. It may be served only if that version or a later one allows it.
+ * Checks that revoked access really ends (invariants A1 to A3). Each change of the access rules
+ * gets the next version number. Each request or record is tagged with the version in effect when it
+ * is sent. A broker may serve it only if that version of the rules, or a later one, allows it.
  */
 import { defined } from '@relevo/base/assert';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -26,9 +26,9 @@ interface Version {
 export class Revocations {
   readonly #boundMs: number;
   readonly #versions: Version[] = [{ facts: new Set(), committedMs: -Infinity }];
-  /** The newest version of the access rules that each node has applied. It must not fall behind that. */
+  /** For each node, the newest version of the access rules that it has ever applied. */
   readonly #known = new Map<number, number>();
-  /** Brokers that were fenced at some time during the current change. */
+  /** The brokers that need not have the current change of the access rules yet, since they were fenced during it. */
   readonly #excused = new Set<number>();
 
   /** `boundMs` after its commit, an access change must hold even on nodes that have not received it. */
@@ -44,14 +44,14 @@ export class Revocations {
     return defined(this.#versions.at(-1), 'a version').facts;
   }
 
-  /** Adds a version with these facts. Call it before the operator sends the change. */
+  /** Records the next version of the access rules, given as `facts`. Call it before the change is sent. */
   begin(facts: Iterable<Fact>, newest: ClusterImage): void {
     this.#versions.push({ facts: new Set(facts) });
     this.#excused.clear();
     this.#excuse(newest);
   }
 
-  /** Checks that all live brokers have the latest change. Call it when the operator's call has succeeded. */
+  /** After a change of the access rules has succeeded, reports each unfenced broker that has not applied it. */
   *answered({ brokers }: ClusterImage): Generator<string> {
     for (const id of brokers.keys()) {
       if (!this.#excused.has(id) && (this.#known.get(id) ?? 0) < this.latest)

@@ -7,7 +7,7 @@ export class Sequences {
   readonly #producers = new Map<number, { epoch: number; sequence: number }>();
   readonly #mayStartLate: boolean;
 
-  /** `mayStartLate`: the first batch of a producer may have any sequence, because earlier ones were refused. */
+  /** With `mayStartLate`, a producer's first batch need not have sequence 0. */
   constructor({ mayStartLate = false }: { readonly mayStartLate?: boolean } = {}) {
     this.#mayStartLate = mayStartLate;
   }

@@ -23,9 +23,9 @@ import type { ClusterOptions } from './simulated-cluster.ts';
 const LOOK_MS = 50;
 
 export interface CheckedOptions extends ClusterOptions {
-  /** Whether the recorder keeps the batches of a partition. Default: of none. */
+  /** Selects the partitions whose written batches are copied for later checks. Default: none. */
   readonly isRecorded?: (partition: string) => boolean;
-  /** Directories are not named after their partitions, so no checker reads the disks. Default: false. */
+  /** Turns off the checks of the disks, for logs whose directories are not named `topic-partition`. Default: false. */
   readonly hasOddDirectories?: boolean;
 }
 
@@ -121,7 +121,7 @@ export class CheckedCluster extends SimulatedCluster {
     if (this.world.nowMs > sinceMs) this.world.tally.wholeMs.push(this.world.nowMs - sinceMs);
   }
 
-  /** Empty if all members serve with the newest metadata and without warnings, all voters vote, all replicas are in sync, and none moves. */
+  /** Lists the cluster's health problems, such as unready nodes, stale metadata, or replicas out of sync. */
   unhealthy({ needsPreferredLeaders = false }: { needsPreferredLeaders?: boolean } = {}): string[] {
     const found = this.unready(this.members);
     for (const id of this.members) {
@@ -178,7 +178,7 @@ export class CheckedCluster extends SimulatedCluster {
     });
   }
 
-  /** The recorded batches. Complete if nothing is unhealthy or unstable. */
+  /** Each recorded partition's log, with its deleted and compacted batches. Call it when the cluster is healthy. */
   logs(): ReadonlyMap<string, readonly Appended[]> {
     return new Map(
       this.recorder.partitions.map((name) => {
@@ -220,7 +220,7 @@ export class CheckedCluster extends SimulatedCluster {
     return this.image.topicsByStorageName.get(storageName);
   }
 
-  /** Whether the broker's log belongs to a topic deleted for good. With stale metadata, it still writes there. */
+  /** Whether this log belongs to a permanently deleted topic. A broker with stale metadata may still write to it. */
   #isPurged(name: string, broker: number): boolean {
     const { topic } = addressIn(name);
     if (!this.#purgedNames.has(topic)) return false;

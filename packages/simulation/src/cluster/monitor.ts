@@ -1,4 +1,4 @@
-/** Calls the checkers whenever something that they check can have changed. `../checkers/README.md` has the table. */
+/** Runs the invariant checkers as the cluster's state changes. `../checkers/README.md` lists when each one runs. */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { labelOf } from '@relevo/controller/topic-image';

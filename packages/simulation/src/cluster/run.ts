@@ -1,4 +1,4 @@
-/** What all scenarios have in common: their options, their figures, and how they fail. */
+/** The options, result statistics and assertion helpers that all simulation scenarios share. */
 import { World } from '../world/world.ts';
 import type { LogLine, Tally, WorldOptions } from '../world/world.ts';
 
@@ -14,7 +14,7 @@ export interface RunFigures extends Readonly<Tally> {
   readonly events: number;
   readonly virtualMs: number;
   readonly coverage?: Readonly<Record<string, number>>;
-  /** Equal for equal seeds: the trace hash and the last draw. */
+  /** A hash of the run's events, plus its last random number. Two runs of one seed must have the same. */
   readonly fingerprint: string;
 }
 

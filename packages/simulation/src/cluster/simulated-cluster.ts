@@ -30,7 +30,7 @@ export interface ClusterOptions {
   readonly store?: SimulatedStore | undefined;
   /** The cipher with which the nodes encrypt their archive. Default: none. */
   readonly cipher?: Cipher;
-  /** The size of each node's heap, for the budgets of clients' state. */
+  /** The heap size that each node assumes when it limits the memory for clients' state, such as producer state. */
   readonly heapBytes?: number;
   /** How the nodes' IP addresses change at restarts. Sets `dns.cache.ms`. Default: they stay. */
   readonly addressChanges?: AddressChanges | undefined;
@@ -192,7 +192,7 @@ export class SimulatedCluster {
       node.onFatal((reason) => this.ended(id, reason));
       broker.node = node;
       node.start().catch((error: unknown) => {
-        // A real process would exit here with an error code.
+        // Treat a failed start as the end of the process, unless the node was being stopped anyway.
         if (broker.stopping !== true) this.ended(id, error);
       });
     });
@@ -236,7 +236,8 @@ export class SimulatedCluster {
     try {
       await broker.node.stop();
     } catch (error) {
-      // The real process logs this and exits. Its next start recovers the logs.
+      // Tolerate a disk error during shutdown, as a real broker does: it recovers at its next
+      // start.
       if (!(error instanceof DiskError)) throw error;
     }
     broker.node = undefined;

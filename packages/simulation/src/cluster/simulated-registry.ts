@@ -1,6 +1,7 @@
 /**
- * Takes the place of a mirror's HTTP requests to its source's registry, which need Node's sockets. It asks the same service
- * over the simulated network, so the registry's URL is `http://` and the gRPC address of a broker. Settings are left out.
+ * Simulates the HTTP requests that a mirror sends to its source cluster's schema registry. They
+ * become gRPC calls on the simulated network, so the registry's URL must name a broker's gRPC
+ * address.
  */
 import type { Channel, Ports } from '@relevo/base/ports';
 import type { RegistryGet } from '@relevo/domain/registry-get';

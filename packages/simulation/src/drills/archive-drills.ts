@@ -96,7 +96,7 @@ async function damagedRange(drill: Drill): Promise<void> {
   });
 }
 
-/** A key gets new values while a restore point waits for the store. The point must have the old value. */
+/** A key is overwritten while a restore point's upload is delayed. The point must still have the old value. */
 async function slowPoint(drill: Drill): Promise<void> {
   const { world } = drill;
   const write = await createCompacted(drill);
@@ -161,7 +161,7 @@ async function shortUncleanLeader(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** Delays the next upload of a range. Resolves when that has begun. */
+/** Delays the next upload of records to the object store. Resolves when that upload has begun. */
 function stallUpload(drill: Drill, delayMs: number): Promise<void> {
   const begun = new Promise<void>((resolve) => {
     const end = defined(drill.cluster.store, 'the store').intercept(({ operation, key }) => {

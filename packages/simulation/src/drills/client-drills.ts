@@ -28,7 +28,7 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
 };
 
-/** A broker leads again in a later epoch. It must refuse the old one, also in a fetch session (KIP-320). */
+/** A broker loses and regains leadership. It must refuse fetches that name its old leader epoch (KIP-320). */
 async function staleFetch(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const clients = await KafkaClients.start(drill.world);
@@ -61,7 +61,7 @@ async function unawareLeader(drill: Drill): Promise<void> {
   const kafka = (await KafkaClients.start(drill.world)).connect('reader');
   await kafka.refresh([TOPIC]);
   drill.cluster.process(old).disk.hang(/quorum/);
-  // Stall these calls too, or the old leader would get the new metadata through `MetadataBypass`.
+  // Also block `FollowMetadata`, by which a broker with a hung disk could still get new metadata.
   drill.world.network.stalledCalls = /FollowMetadata/;
   const repair = drill.cut(old, controller);
   await drill.untilLedBy(next);
@@ -110,7 +110,7 @@ async function lostAnswer(drill: Drill): Promise<void> {
   await Promise.all([sent, drill.within('the consumer has read all', reading)]);
 }
 
-/** A leader dies before its ack arrives, and the retry reaches a new leader that has heard no follower yet. */
+/** A leader dies before its ack arrives. The producer retries before any follower has fetched from the new leader. */
 async function earlyRepeat(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   drill.world.network.setBlocked('broker-1', 'client', true);
@@ -121,7 +121,7 @@ async function earlyRepeat(drill: Drill): Promise<void> {
   await sent;
 }
 
-/** A leader has silently lost records. It must not answer ListOffsets until its follower has reported (P7). */
+/** A leader restarts with records missing. It must not answer ListOffsets before it knows its follower's log end. */
 async function shortLogEnd(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2]);
   await drill.send(3);
@@ -154,7 +154,10 @@ async function deletedOffsets(drill: Drill): Promise<void> {
   await Promise.all([sent, drill.within('the consumer gets a record', read())]);
 }
 
-/** The leader refuses a deleted offset, and dies. Its successor still has older records. The consumer must not go back (C2). */
+/**
+ * A consumer's offset is deleted on the leader, which then dies. The new leader has not deleted
+ * anything yet. The consumer resets to `earliest`, but must not get records below its old offset.
+ */
 async function earlierLogStart(drill: Drill): Promise<void> {
   const { world, client, prng } = drill;
   drill.reconfigure(2, { 'log.retention.check.interval.ms': '60000' });
@@ -163,7 +166,7 @@ async function earlierLogStart(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   await drill.send();
   await world.sleep(100);
-  // The successor hears nothing of the deletion.
+  // Cut off broker 2, the next leader, so that it does not learn the new log start offset.
   drill.cut(1, 2);
   await client.admin.alterTopicConfig({ topic: TOPIC, set: { 'retention.ms': 100 } });
   await world.sleep(300);

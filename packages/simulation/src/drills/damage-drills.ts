@@ -1,4 +1,4 @@
-/** Drills of the small files in a data directory. */
+/** Scripted failures that hit the metadata files in a broker's data directory. */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { TOPIC } from '../workloads/workload.ts';
@@ -10,7 +10,7 @@ export const DAMAGE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'no-room-for-note': { hasOneVoter: true, run: noRoomForNote },
 };
 
-/** Restarts a broker with a flipped bit in a file. `at` finds the byte. */
+/** Stops a broker, flips a bit in a file, and restarts it. `at` computes the byte position from the file's text. */
 async function flipAtRest(
   drill: Drill,
   id: number,
@@ -50,7 +50,7 @@ async function damagedTopicId(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** The disk takes a log's first records, but is full when `durable-logs` is written. The log must stay online. */
+/** The disk is full just when a new log is added to the broker's list of logs. The log must stay online. */
 async function noRoomForNote(drill: Drill): Promise<void> {
   const { disk } = drill.cluster.process(1);
   disk.fail({ operation: 'write', path: /durable-logs/, code: 'FULL', times: 1 });

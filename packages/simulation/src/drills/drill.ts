@@ -49,7 +49,7 @@ export class Drill {
   readonly cluster: CheckedCluster;
   readonly prng: Prng;
   readonly #script: DrillScript;
-  /** The broker epochs in which a disk was wiped. Such a broker may stay in the ISR until it registers again. */
+  /** The epochs of brokers whose disks were wiped. Until it gets a new epoch, such a broker may stay in the ISR. */
   readonly #wiped = new Set<number>();
   readonly #changedSettings = new Map<number, Readonly<Record<string, string>>>();
   #client: Relevo | undefined;

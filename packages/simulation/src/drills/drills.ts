@@ -35,7 +35,7 @@ const SCRIPTS = [
 export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);
 assert(Object.keys(DRILLS).length === SCRIPTS.length, 'no two drills have the same name');
 
-/** The links are slower than `World.until` polls, so that a script can act while a message is in flight. */
+/** The network's delays. They exceed a script's polling interval, so that it can act while a message is in flight. */
 const LINKS = {
   minMs: 8,
   meanMs: 10,

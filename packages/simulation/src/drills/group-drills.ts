@@ -69,7 +69,7 @@ async function lateRebalance(drill: Drill): Promise<void> {
   };
   const joined = join();
   await drill.world.sleep(200);
-  // Without a quorum, nobody replaces the coordinator.
+  // Cut all links between the brokers, so that no controller can replace the isolated coordinator.
   const cuts = drill.cluster.ids.map((id) => drill.cut(id, (id + 1) % 3));
   await drill.world.sleep(4_000);
   for (const repair of cuts) repair();

@@ -79,7 +79,7 @@ async function earlyNewReplica(drill: Drill, move: Move): Promise<void> {
   await drill.untilInSync(2);
 }
 
-/** A broker dies while it deletes a log, and has the partition again when it is back. */
+/** A broker dies while deleting a moved replica. Before it restarts, the partition is assigned to it again. */
 async function interruptedDeletion(drill: Drill, move: Move): Promise<void> {
   const { disk } = drill.cluster.replica(2);
   await drill.createTopic([1, 0, 2]);

@@ -78,7 +78,7 @@ async function unansweredConnect(drill: Drill): Promise<void> {
   world.network.breakConnections(hostOf(frozen), hostOf(coordinator));
   await connect(drill, 'lamp', coordinator);
   cluster.process(frozen).resume();
-  // The keep-alive of the first connection expires meanwhile.
+  // Wait until the keep-alive of the device's first connection has expired.
   await world.sleep(4_000);
   const records = storedLog(cluster.replica(coordinator), `${TOPIC}-0`).flatMap(
     (batch) => batch.records,

@@ -47,7 +47,7 @@ const withWill = (name: string, clientId: string, retain = true): Device => ({
   hello: { clientId, will: { topic: name, payload: 'offline', qos: 1, retain } },
 });
 
-/** A frozen broker finds messages in its sockets when it wakes. */
+/** A frozen broker wakes up and reads old PUBLISH packets of devices that have since reconnected elsewhere. */
 async function frozenPublish(drill: Drill): Promise<void> {
   const devices = [...NAMED, { name: 'nameless', hello: { clientId: '' } }];
   await drill.createTopic([LEADER]);
@@ -61,7 +61,7 @@ async function frozenPublish(drill: Drill): Promise<void> {
   await checkEnds(drill, devices, 'new');
 }
 
-/** A batch has left its broker, and reaches the leader after the devices have moved. */
+/** MQTT messages are delayed on their way to the leader until their devices have reconnected to another broker. */
 async function delayedPublish(drill: Drill): Promise<void> {
   await drill.createTopic([LEADER]);
   const links = await announce(drill, FIRST, NAMED, 'first');
@@ -77,7 +77,7 @@ async function delayedPublish(drill: Drill): Promise<void> {
   await checkEnds(drill, NAMED, 'new');
 }
 
-/** The broker of devices without a client id dies, freezes, or only loses their connections. */
+/** Devices without a client id lose their broker and reconnect. Their wills must precede their new messages. */
 async function lateWill(drill: Drill): Promise<void> {
   const { cluster } = drill;
   await drill.createTopic([LEADER]);
@@ -93,7 +93,7 @@ async function lateWill(drill: Drill): Promise<void> {
   }
 }
 
-/** A frozen broker reads CONNECTs that their devices have given up, with or without closing the socket. */
+/** A frozen broker wakes up and reads old CONNECT packets of devices that have since connected elsewhere. */
 async function lateConnect(drill: Drill): Promise<void> {
   const devices = [withWill('a', 'a'), withWill('b', ''), withWill('c', 'c'), withWill('d', '')];
   await drill.createTopic([LEADER]);
@@ -145,7 +145,7 @@ async function dial({ world, prng }: Drill, broker: number, device: Device): Pro
   };
 }
 
-/** Each device connects, and publishes its state. */
+/** Connects each device to `broker`, publishes `state` from it, and waits for the PUBACK. */
 function announce(
   drill: Drill,
   broker: number,

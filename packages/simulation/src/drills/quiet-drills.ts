@@ -55,7 +55,7 @@ async function appendAfterDamage(drill: Drill): Promise<void> {
   await untilHealed(drill);
 }
 
-/** The leader stops, and the damaged replica gets a new role without any append. */
+/** Damages an idle replica's files and restarts the leader, so that a leader change makes the replica reopen them. */
 async function failoverAfterDamage(drill: Drill, damaged: number): Promise<void> {
   await damageWhileQuiet(drill, damaged);
   await drill.cluster.stop(1);

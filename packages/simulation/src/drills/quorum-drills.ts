@@ -67,7 +67,7 @@ async function frozenController(drill: Drill): Promise<void> {
   await untilElected(drill, others);
 }
 
-/** A new controller is asked about a topic before it has learned that the old one committed its creation (K3). */
+/** A controller is replaced right after committing a topic. Its successor must not claim that the topic is missing. */
 async function slowFirstCommit(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   const [old, one, other] = drill.roles();
@@ -117,7 +117,7 @@ async function unawareVoter(drill: Drill): Promise<void> {
   await untilElected(drill, [other, learner]);
 }
 
-/** Only one follower can sync, so nothing can be committed (K2). */
+/** The disks of the quorum's leader and one follower hang. With one working disk of three, nothing may be committed. */
 async function unsyncedMajority(drill: Drill): Promise<void> {
   const [leader, follower] = drill.roles();
   await drill.world.sleep(500);
@@ -142,7 +142,7 @@ async function snapshotRestart(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** A service needs its topic before all brokers have started (KIP-115). */
+/** An internal topic is needed before all brokers are up. It must not be created with too few replicas (KIP-115). */
 async function earlyInternalTopic(drill: Drill): Promise<void> {
   const { internalTopics } = drill.parts(0);
   const topic = { name: '__relevo_drill', partitions: 1, replicationFactor: 3, config: new Map() };

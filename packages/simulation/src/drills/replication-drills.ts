@@ -32,7 +32,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
     settings: { 'leader.handback.delay.ms': String(HAND_BACK_MS) },
     run: handBack,
   },
-  // This drill has no secret: with one, a broker that hears nobody could not open a new session.
+  // No cluster secret here: authenticating needs replies, and this leader can send but not receive.
   'deaf-leader': { hasOneVoter: true, secrets: [], run: deafLeader },
   'hung-disk': { hasOneVoter: true, run: hungDisk },
   'last-segment': {
@@ -92,13 +92,13 @@ async function unreplicatedTail(drill: Drill): Promise<void> {
 async function pendingShrink(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   const repair = drill.cut(1, 0);
-  // The second record comes while the proposal is pending.
+  // Send the second record while the leader's request to shrink the ISR is still unanswered.
   await Promise.all([drill.send(), drill.world.sleep(900).then(() => drill.send())]);
   repair();
   await drill.untilWhole();
 }
 
-/** A follower catches up, and loses its disk while the proposal to add it is on its way (KIP-903). */
+/** A follower loses its disk while the leader's request to add it to the ISR is delayed (KIP-903). */
 async function lateProposal(drill: Drill): Promise<void> {
   const { world } = drill;
   await drill.createTopic([1, 2], { 'min.insync.replicas': 1 });
@@ -180,7 +180,7 @@ async function twoShortLogs(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** Leader 1 has lost records, and the eligible leader 2 is down. Follower 0 is neither in sync nor eligible. */
+/** Leader 1 restarts with records missing, while in-sync replica 2 is down. Replica 0 is up, but outside the ISR. */
 async function withOutsider(
   drill: Drill,
   { shortened, awayMs }: { readonly shortened: readonly number[]; readonly awayMs: number },

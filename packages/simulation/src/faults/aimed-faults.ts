@@ -5,7 +5,7 @@ import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
 
-/** Tests for the batches whose writing triggers a fault, keyed by their names in the coverage report. */
+/** Named predicates on batches. A fault can wait until a batch is written that matches one of them. */
 export type Triggers = Readonly<Record<string, (batch: Appended) => boolean>>;
 
 const TRIGGER_MS = 700;
@@ -33,7 +33,7 @@ export class Faults {
     this.#prng = cluster.world.prng.split('faults');
   }
 
-  /** Waits for a batch that matches a random trigger. Returns its leader, or a random broker after a timeout. */
+  /** Picks a predicate, and waits for a matching batch. Returns the broker that wrote it, or any after a timeout. */
   async aim(triggers: Triggers): Promise<number> {
     const world = this.#world;
     const [trigger, matches] = this.#prng.pick(Object.entries(triggers));
@@ -88,7 +88,7 @@ export class Faults {
     await world.sleep(this.#prng.between(0, cluster.config(preferred)['leader.handback.delay.ms']));
     const id = standIn() ?? preferred;
     const controller = cluster.node(id)?.quorum()?.controllerId ?? id;
-    // Usually cut it off only from the controller, so that it can still call the coordinators.
+    // Mostly cut the leader off only from the controller, so that it can still reach coordinators.
     const others =
       controller >= 0 && controller !== id && this.#prng.chance(0.7)
         ? [hostOf(controller)]
@@ -98,7 +98,7 @@ export class Faults {
     undo();
   }
 
-  /** Cuts a broker off until it is replaced. Its requests then reach `receiver` before it hears from the others. */
+  /** Isolates a broker, then reconnects it to `receiver` first, which so gets requests from a deposed leader. */
   async delayRequests(id: number, receiver: number): Promise<void> {
     const world = this.#world;
     world.count('fault of a broker: late requests');

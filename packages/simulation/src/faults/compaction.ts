@@ -1,7 +1,6 @@
 /**
- * Compacts a log on disk, for tests. Records are removed, the others keep their offsets, and several
- * segments become one. The log must be closed, and must allow the gaps: see `gaps.ts` in
- * `@relevo/log`, which also says what stays.
+ * Compacts a closed log directly on disk, for tests. The log must be marked as allowing offset
+ * gaps: see `gaps.ts` in `@relevo/log`.
  */
 import { ByteReader, concatBytes } from '@relevo/base/bytes';
 import type { Disk } from '@relevo/base/ports';
@@ -37,7 +36,7 @@ export interface Compaction {
   readonly directory: string;
   /** Whether the record with this offset stays. */
   readonly keeps: (offset: number) => boolean;
-  /** How many segments become one. Default: 1. */
+  /** The number of consecutive segments that are merged into one file. Default: 1. */
   readonly merged?: number;
 }
 

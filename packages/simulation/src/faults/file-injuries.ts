@@ -15,7 +15,7 @@ export type FileInjury =
   | 'vanishedFile'
   | 'misdirectedWrite';
 
-/** What the file belongs to. */
+/** The part of a broker's data that a file belongs to. `directory` means the data directory's metadata files. */
 export type FileOwner = 'partition' | 'journal' | 'quorum' | 'directory';
 
 interface Found {
@@ -23,7 +23,7 @@ interface Found {
   readonly owner: FileOwner;
 }
 
-/** The data directory's own files are chosen rarely: the broker can rewrite them at any time. */
+/** A weighted list for picking the kind of file to damage. Partition files come up most often. */
 const OWNERS: readonly FileOwner[] = [
   ...(['partition', 'partition', 'partition', 'partition', 'partition'] as const),
   ...(['journal', 'journal', 'quorum', 'quorum', 'directory'] as const),
@@ -116,7 +116,7 @@ export function loseDirectory(disk: SimulatedDisk, root: string, prng: Prng): st
   return name;
 }
 
-/** Which files' syncs fail: mostly those of partitions. */
+/** Picks a random fsync fault: the files that it hits, its error code, and how often it occurs. */
 export function drawSync(prng: Prng): Pick<DiskFault, 'path' | 'code' | 'times'> {
   const path = prng.pick([/-\d+\/\d+\.log$/, /-\d+\/\d+\.log$/, /\/journal\./, /\/quorum\//, /./]);
   return { path, code: prng.pick(['IO', 'IO', 'FULL']), times: prng.integer(1, 3) };

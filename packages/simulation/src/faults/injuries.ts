@@ -1,4 +1,4 @@
-/** Damages what is durable of a replica, as a failing disk or a person would. */
+/** Damages a replica's synced files, as a failing disk or an operator's mistake would. */
 import { batchesIn, directoryOf, segmentBatches } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
@@ -68,7 +68,7 @@ export function flipInBatch(
   );
 }
 
-/** False while a lost sector hides batches, or the replica has no directory. */
+/** Whether the replica's directory exists, and each of its segments consists of whole batches. */
 export function isIntact({ disk, dataDir }: ReplicaOnDisk, name: string): boolean {
   const directory = directoryOf(dataDir, name);
   if (disk.lookup(directory) === undefined) return false;

@@ -16,7 +16,7 @@ export type Outage =
   | 'pause'
   /** The whole host stands still. */
   | 'freeze'
-  /** The host is cut off in both directions, or hears nobody, or is not heard. */
+  /** Network cuts: `isolate` blocks both directions, `deaf` incoming traffic, and `mute` outgoing traffic. */
   | 'isolate'
   | 'deaf'
   | 'mute';
@@ -56,11 +56,11 @@ export async function beginOutage(
         silent: kind === 'silentPowerCut',
       });
   }
-  // Another outage may have ended first.
+  // The node may be running again already, if an overlapping outage has restarted it.
   return () => void (process.alive || cluster.boot(id));
 }
 
-/** Resolves when the outage is over and all nodes serve again. Clients reach a node that is cut off. */
+/** Takes a node out for `forMs`, and waits until all nodes are ready. Network cuts do not affect clients. */
 export async function outage(
   cluster: SimulatedCluster,
   id: number,
@@ -74,7 +74,7 @@ export async function outage(
   await cluster.untilReady();
 }
 
-/** One of the `PROCESS_OUTAGES`, at any node. */
+/** Crashes, pauses or stops a random node for up to `forMsMax`. */
 export const anyOutage = (cluster: SimulatedCluster, prng: Prng, forMsMax: number): Promise<void> =>
   outage(cluster, prng.pick(cluster.ids), prng.pick(PROCESS_OUTAGES), prng.integer(0, forMsMax));
 

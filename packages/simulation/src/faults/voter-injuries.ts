@@ -54,7 +54,7 @@ export function damageDisk(
   return injury;
 }
 
-/** Puts back the quorum's directory and `more` files from the older disk, and nothing else. */
+/** Rolls the quorum's directory, and the files listed in `more`, back to the disk snapshot `older`. */
 function restoreQuorum(
   disk: SimulatedDisk,
   root: string,

@@ -30,7 +30,7 @@ export const compactionRun: Scenario = scripted('compaction', async ({ world, pr
     'log.cleaner.dedupe.buffer.size': '65536',
     'log.cleaner.io.max.bytes.per.second': prng.pick(['65536', '1000000', '1000000000']),
   };
-  // The id of a broker that compacts much later than the others. The higher ids match no broker.
+  // Pick a broker that compacts much later than the others. Ids 3 to 5 mean that none does.
   const late = prng.integer(0, 5);
   const rig = await start({
     settings: (id) => ({ ...settings, ...(id === late && LATE) }),
@@ -47,7 +47,7 @@ export const compactionRun: Scenario = scripted('compaction', async ({ world, pr
     keys.write(producer, prng.integer(min, max));
   const withLostSector = new Set<string>();
 
-  /** Resolves when the broker has repaired its log, or has begun a new copy. */
+  /** Zeroes a sector in a broker's log, and waits until the broker has repaired or replaced the log. */
   async function loseSector(id: number): Promise<void> {
     const replica = cluster.replica(id);
     await world.sleep(prng.integer(0, 3 * CHECKPOINT_MS));
@@ -115,7 +115,7 @@ export const compactionRun: Scenario = scripted('compaction', async ({ world, pr
   }
   world.tally.acknowledged = keys.sent;
   world.count('compactedReplicas', keys.compacted);
-  // Only a lost copy or a lost sector may cause errors.
+  // The only errors that brokers may log are about a log that this run has removed or damaged.
   for (const { process, event, fields } of lines.filter(({ level }) => level === 'error')) {
     const text = JSON.stringify(fields);
     const isExpected =

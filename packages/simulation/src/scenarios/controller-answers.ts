@@ -20,7 +20,7 @@ import { outage } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
 import { keepAsking, repeat, scripted } from '../workloads/rig.ts';
 
-/** The short deadline of one write attempt, because the broker may be waiting for a controller that is gone. */
+/** The deadline of one attempt to create a topic. It is short, so that a hung attempt is soon retried. */
 const WRITE = { deadlineMs: 40 };
 /** The deadline of a query is long enough to outlast a freeze of the controller that was asked. */
 const ASK = { deadlineMs: 20_000 };
@@ -34,7 +34,7 @@ export const controllerAnswersRun: Scenario = scripted(
     const channels = cluster.addresses.map((address) => transport.dial(address));
     const topics: { readonly name: string; readonly exists: Register<boolean> }[] = [];
     const topicCount = new Register(0);
-    /** The faulty broker, which the writer avoids. -1: none. */
+    /** The broker that has a fault now, or -1. No topics are created through it. */
     let victim = -1;
 
     // The writer deletes no topics: a timed-out creation may still run, and would bring one back.
@@ -79,7 +79,7 @@ export const controllerAnswersRun: Scenario = scripted(
 
     /** Queries one controller and checks its answer. These calls are never forwarded to another node. */
     async function ask(channel: Channel, id: number): Promise<void> {
-      // Some controllers may not know the newest topics yet.
+      // Ask about one of the newest topics, because a stale controller would not know those.
       const [topic] = topics.slice(-prng.integer(1, 4));
       if (topic === undefined || prng.chance(0.3)) {
         const described = channel.call(ControllerAdminService.describeCluster, {}, ASK);

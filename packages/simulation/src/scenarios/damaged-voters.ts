@@ -29,14 +29,14 @@ const START_WITHIN_MS = 30_000;
 const WHOLE_WITHIN_MS = 30_000;
 
 type Round =
-  /** A disk is damaged while its owner is down and all others run. */
+  /** One voter is stopped and its disk is damaged, while the other voters keep running. */
   | 'calm'
   /**
    * The last committed entries are on a damaged disk and on a voter that is down; the third voter
    * missed them.
    */
   | 'missed'
-  /** A disk is lost, and lost again while its owner is being added. */
+  /** A voter's disk is wiped, and wiped again while the quorum is adding that voter back. */
   | 'wipedTwice'
   /** Two disks are empty, and the voter that has a log is down. */
   | 'twoWiped';
@@ -72,7 +72,7 @@ class DamagedVotersRun {
   readonly #world: World;
   readonly #prng: Prng;
   readonly #voters: readonly Voter[];
-  /** The entry at each index. */
+  /** The first entry that any voter has applied at each Raft index. All others must apply the same. */
   readonly #entries = new Map<number, string>();
   readonly #leaders = new Map<number, number>();
   readonly #acknowledged = new Set<string>();
@@ -246,8 +246,8 @@ class DamagedVotersRun {
   }
 
   async #wipedTwice(damaged: Voter): Promise<void> {
-    // Aim the second wipe at the voter's re-admission. That begins after about three seconds, in
-    // which the cluster waits for the old disk, and each of its steps takes about 200 ms.
+    // Time the second wipe so that it hits while the quorum adds the voter back, which begins about
+    // three seconds after the first wipe.
     for (const afterMs of [0, this.#prng.between(2_500, 4_500)]) {
       await this.#world.sleep(afterMs);
       await this.#cut(damaged);
@@ -257,7 +257,7 @@ class DamagedVotersRun {
   }
 
   async #twoWiped(first: Voter, second: Voter, has: Voter): Promise<void> {
-    // The surviving voter must have all acknowledged entries. An operator would choose it too.
+    // Voter `has` keeps the only disk, so let it get all acknowledged entries first.
     if (this.#leader() !== has) await this.#untilAllIsOn(has);
     await this.#cut(has);
     for (const voter of [first, second]) {
@@ -291,7 +291,7 @@ class DamagedVotersRun {
     return injury;
   }
 
-  /** Does what an operator would when the voter reports that its disk is an older copy. */
+  /** Starts a damaged voter. If its disk is an older copy, gives it a second to report that. */
   async #restartDamaged(voter: Voter, injury: Injury): Promise<void> {
     await this.#boot(voter);
     if (injury !== 'older' && injury !== 'olderVoter') return;
@@ -299,7 +299,7 @@ class DamagedVotersRun {
     try {
       await this.#world.until('the older copy is reported', isReported, 1000);
     } catch {
-      // A timeout is fine: it means that no running voter can tell that the disk is outdated.
+      // A timeout is fine: the voters that could recognise the disk as an older copy may be down.
     }
   }
 

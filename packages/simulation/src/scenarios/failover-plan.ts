@@ -89,8 +89,8 @@ export function drawPlan(prng: Prng): Plan {
 }
 
 /**
- * The first fault of a run is a power cut of a leader. The first of each round is timed; later ones
- * may wait for an event that it causes.
+ * Picks a random fault; a run's first is always a power cut. The first fault of each round starts
+ * after a delay. The others may instead wait for an event such as a leader election.
  */
 function drawFault(prng: Prng, round: number, index: number): FaultPlan {
   const trigger =

@@ -27,7 +27,7 @@ const TRIGGER_MS = 12_000;
 /** The log lines that trigger a fault. Each function returns the leader that the line concerns. */
 const TRIGGERS: Readonly<Record<FaultTrigger, ((line: LogLine) => unknown) | undefined>> = {
   time: undefined,
-  // Match the leader's log line, which has `joined`, and not the controller's earlier one.
+  // Both controller and leader log this event. Only the leader's line has the field `joined`.
   isrGrown: ({ event, fields }) =>
     event === 'in-sync set grown' && 'joined' in fields ? fields['node'] : undefined,
   elected: ({ event, fields }) =>
@@ -109,7 +109,7 @@ class FailoverRun {
       kafka: speaksKafka ? { producers: 2, follows: true, hasProxies } : undefined,
       onAck: (_, sent) => this.#onAck(sent),
     });
-    // The first broker answers before the others have registered, so the call waits for them.
+    // Some brokers may not have registered yet. Creating the topic waits until they have.
     await topics.create({ name: TOPIC, partitions, config: {} });
     check(topics.live.length === 1, 'the topic was refused');
     await topics.start();
@@ -179,7 +179,7 @@ class FailoverRun {
     if (kind === 'powerCutAll') return beginOutage(cluster, id, 'powerCut');
     if (kind !== 'stoppedRestart' && kind !== 'damagedRestart')
       return beginOutage(cluster, id, kind);
-    // The first brokers may stop cleanly: then only the last one stays in sync.
+    // In this fault all brokers but the last stop cleanly, which leaves only the last in the ISR.
     if (kind === 'stoppedRestart' && id !== cluster.ids.at(-1))
       return beginOutage(cluster, id, 'stop');
     const afterMs = prng.integer(0, 300);
@@ -188,9 +188,9 @@ class FailoverRun {
   }
 
   /**
-   * Damages replicas of most partitions. If all brokers died at once, all complete replicas but one
-   * are damaged. If they stopped one by one, only one is: min.insync.replicas does not protect
-   * against more.
+   * Damages replicas of most partitions while all brokers are down. After a simultaneous crash, it
+   * may damage all electable replicas but one. After a rolling stop it damages only one, because
+   * the shrinking ISR guarantees no more than `min.insync.replicas` complete copies.
    */
   #damageReplicas(kind: FaultKind, prng: Prng): void {
     for (const [partition, { isr, elr }] of this.#cluster.partitions(TOPIC).entries()) {
@@ -201,7 +201,7 @@ class FailoverRun {
       const isAtOnce = kind !== 'stoppedRestart' && prng.chance(0.5);
       const damaged = prng.chance(0.8) ? (isAtOnce ? others : one) : [];
       for (const id of damaged) {
-        // A broker does not read its logs after a clean stop, so it would not find a flipped bit.
+        // Flip no bits after a clean stop: the restart skips log recovery, and would not notice.
         const injury: Injury =
           kind === 'stoppedRestart' ? 'lostDirectory' : prng.pick(['bitFlip', 'lostDirectory']);
         this.#cluster.damage.injure(id);

@@ -1,8 +1,8 @@
 /**
- * Bits flip under running brokers: on a leader's disk, on the disk of a new leader, and on the way
- * from a leader to a follower or consumer. Any byte of a batch can be hit, also bytes that no CRC
- * covers. Nobody may read anything that was not written. A damaged replica is repaired from the
- * others, and logs it. A leader with an intact log checks it, says so and keeps leading.
+ * Flips bits in batches while the brokers run: on the leader's disk, on its successor's disk, and
+ * on the network. That includes bytes that no CRC covers. No consumer may get corrupt data. A
+ * damaged replica must log the damage and be repaired. If only the network was at fault, the leader
+ * must verify its log and keep leading.
  */
 import { Buffer } from 'node:buffer';
 import { defined } from '@relevo/base/assert';

@@ -1,4 +1,4 @@
-/** `failover` with an outsider who forges messages. In some runs the cluster has no secret. */
+/** Runs the scenario `failover` while an intruder sends forged messages to the nodes' internal services. */
 import type { Scenario } from '../cluster/run.ts';
 import { startOutsider } from '../workloads/outsider.ts';
 import { Prng } from '../world/prng.ts';

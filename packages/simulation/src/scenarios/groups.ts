@@ -27,7 +27,7 @@ export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): S
     'groups',
     async ({ world, prng, start }) => {
       const partitions = prng.integer(1, 8);
-      /** Without abrupt ends no record may be processed twice. */
+      /** A gentle run has only clean joins and leaves, so no record may be processed twice. */
       const isGentle = prng.chance(0.2);
       const { cluster, client } = await start({
         secrets: () => [CLUSTER_SECRET],

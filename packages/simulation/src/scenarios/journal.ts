@@ -1,7 +1,7 @@
 /**
  * Runs random operations on three logs that share a write-ahead journal, with kills, power cuts and
- * a full disk. Synced records must survive, no others may appear, and readers must get them all.
- * Neither a kill nor a full disk may get a log marked as truncated.
+ * a full disk. Synced records must survive and be readable, and no unwritten record may appear. A
+ * kill or a full disk alone must not make recovery suspect that a log has lost its tail.
  */
 import { defined } from '@relevo/base/assert';
 import { bytesEqual, concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
@@ -44,7 +44,7 @@ interface Model {
   readonly topicId: Uuid;
   values: string[];
   before: string[][];
-  /** How many records must survive a power cut, and how many a kill. */
+  /** The number of records that must survive a power cut. `acknowledged` is the same for a process kill. */
   synced: number;
   acknowledged: number;
 }
@@ -177,7 +177,7 @@ class History {
     check(log.state === 'offline', 'L3: a log stays online after a failed write');
   }
 
-  /** Another program takes all space at once, the reserve too. */
+  /** Runs some operations while writes fail with FULL, as if another program had filled the disk. */
   async #fillDisk(log: PartitionLog, model: Model): Promise<void> {
     await this.#world.sleep(0);
     const hitsJournal = this.#prng.chance(0.5) && !log.isNew;
@@ -202,7 +202,7 @@ class History {
     }
     await this.#world.sleep(0);
     this.#disk.clearFaults();
-    // Check the free space twice: only the second check after a refused write ends the full state.
+    // After a write has failed with FULL, the disk counts as full until two space checks have run.
     for (let left = 2; left > 0; left--) this.#directory.space.check();
     await this.#checkReads(this.#directory.log(model.name) ?? this.#open(model), model);
   }

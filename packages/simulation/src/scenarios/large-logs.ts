@@ -1,8 +1,7 @@
 /**
- * Brokers with large logs are killed or lose power, one or all of them, and start again.
- * Computation takes virtual time here: so much per byte that 1 MB stands for about 100 MB. However
- * long the recovery takes, heartbeats must be on time, no broker may be fenced, and every
- * acknowledged record must be read.
+ * Restarts brokers with large logs after kills and power cuts. To keep the test small, simulated
+ * CPU time is scaled so that recovering 1 MB takes as long as about 100 MB would. During recovery,
+ * heartbeats must be on time and no broker may be fenced. No acknowledged record may be lost.
  */
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';

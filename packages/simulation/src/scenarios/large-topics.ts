@@ -22,7 +22,7 @@ const AGAIN: ReadonlySet<string> = new Set([
 
 export const largeTopicsRun: Scenario = scripted('large-topics', async ({ world, prng, start }) => {
   const defaults = { firstElectionsPerEntry: prng.integer(1, 6) };
-  // Some controllers get the topics from a snapshot.
+  // Half of the runs take frequent metadata snapshots, so that nodes load topics from a snapshot.
   const rig = await start({
     startOptions: () => ({ defaults }),
     snapshotEntries: prng.chance(0.5) ? 10 : undefined,
@@ -31,7 +31,7 @@ export const largeTopicsRun: Scenario = scripted('large-topics', async ({ world,
     cluster,
     client: { admin },
   } = rig;
-  /** Partitions by topic. */
+  /** The number of partitions of each topic. */
   const topics = new Map<string, number>();
   let made = 0;
 

@@ -1,10 +1,10 @@
 /**
- * A coordinator of counters, run by the brokers on an internal topic as those of groups are. Whichever broker
- * leads a partition loads its counters from the log, counts up, and answers when the new value is committed.
- * Brokers are killed, lose power and freeze meanwhile.
+ * Tests the framework for coordinators with a toy coordinator that keeps counters in an internal
+ * topic. A partition's leader loads its counters from the log, and answers an increment once the
+ * new value is committed. Meanwhile, brokers are killed, lose power and freeze.
  *
- * Each counter's values must follow one another in the log without a gap or a repeat, whoever wrote them, and
- * every value that was answered must be there. A reader must see every value that was answered before.
+ * In the log, each counter must rise by exactly one per record, and include all values returned to
+ * callers. A read must never return less than an earlier call did.
  */
 import { assert, defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
@@ -83,7 +83,7 @@ async function refused(what: string, call: Promise<unknown>): Promise<void> {
 
 export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, start }) => {
   const ledgers = new Map<number, ShardHost<Asked, number, never>>();
-  /** Answered values, by partition and counter. */
+  /** The counter values that calls have returned, keyed by `partition/counter`. */
   const answered = new Map<string, number[]>();
   const rig = await start({
     components: (id, ports, { partitions }) => {
@@ -159,7 +159,7 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
   await refused('a client deletes', client.admin.deleteTopic(TOPIC));
 });
 
-/** The last value in the log, by partition and counter. Each value must follow the one before it. */
+/** Reads each counter's final value from the log, and checks that it rose by exactly one per record. */
 async function readCounters(rig: Rig): Promise<Map<string, number>> {
   const counters = new Map<string, number>();
   for (const { partition, offset: end } of await rig.client.admin.listOffsets({ topic: TOPIC })) {

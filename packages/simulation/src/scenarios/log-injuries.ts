@@ -77,7 +77,7 @@ class InjuriesRun {
   /** After a restart, the log start offset must lie between `#startAtLeast` and this. */
   #start = 0;
   #startAtLeast = 0;
-  /** The log was emptied, and no checkpoint has its new start yet. */
+  /** True from when the log is emptied until a checkpoint has saved its new log start offset. */
   #isStartUnknown = false;
   #epoch = 0;
   #salt = 0;
@@ -103,7 +103,7 @@ class InjuriesRun {
     const { injuries, noticed, failedWrites, powerCuts } = this.#counts;
     return {
       acknowledged: this.#acknowledged,
-      // This scenario has no clients or elections, so it reuses their fields for its own counts.
+      // There are no sends or elections here, so these fields report counts of disk faults instead.
       unknown: injuries,
       failed: noticed,
       failoverMs: [],
@@ -119,8 +119,7 @@ class InjuriesRun {
     for (let life = 0; life < LIVES; life++) {
       const started = await this.#boot();
       if (started === undefined) {
-        // A broker does the same if a peer has the log: it sets the damaged one aside and creates a
-        // new one.
+        // The log is damaged. Replace it with an empty one, as a broker would before refetching it.
         await this.#recreate();
         continue;
       }
@@ -185,7 +184,8 @@ class InjuriesRun {
       this.events++;
       const before = log.recoveryPoint;
       await this.#step(directory, log);
-      // Often stop just after the recovery point moves, when the recovery files matter most.
+      // Often end the process right after the recovery point has moved, to test recovery from
+      // there.
       if (log.recoveryPoint > before && this.#prng.chance(0.3)) break;
     }
     await this.#stop({ owner, directory, log });
@@ -266,7 +266,7 @@ class InjuriesRun {
     const { syncedEndOffset, recoveryPoint, logEndOffset } = log;
     const isBehind = syncedEndOffset > recoveryPoint && this.#prng.chance(0.5);
     const highWatermark = isBehind ? syncedEndOffset : logEndOffset;
-    // Save file copies for the fault that restores old files, but only if all records get synced.
+    // Before a full sync, save copies of the files. A later fault may put these old copies back.
     if (!isBehind) this.#keepOlder();
     await directory.checkpoint(new Map([[NAME, highWatermark]]));
     this.#syncedTo(log.syncedEndOffset);
@@ -291,14 +291,14 @@ class InjuriesRun {
     try {
       end = log.truncateTo(to);
     } catch (error) {
-      // The part below the log's start is not read at open, but may be read now.
+      // Truncating may read data below the log start offset, and find damage that opening missed.
       if (!(error instanceof LogError) || !this.#wasInjured) throw error;
       this.#writeFailed = true;
       this.#noticed(error);
       return;
     }
     this.#note(`truncate to ${end}`);
-    // Drop the saved file copies: restoring one from before a truncation could not be detected.
+    // Forget the old file copies. If a fault put one back after a truncation, no log could notice.
     this.#older.clear();
     this.#cut(end);
     this.#epoch++;
@@ -310,7 +310,7 @@ class InjuriesRun {
     this.#note(`restart at ${at}`);
     this.#values.clear();
     this.#synced = at;
-    // The emptied log has no synced records, so it may be recreated at 0 if its metadata is lost.
+    // An empty log may restart at offset 0 if its files are damaged, so expect no minimum end.
     this.#checkpointed = 0;
     this.#start = at;
     this.#startAtLeast = 0;
@@ -429,7 +429,7 @@ class InjuriesRun {
     const { localLogStartOffset: start, logEndOffset: end } = log;
     this.#note(`opened: ${start} to ${end}`);
     const must = this.#injured === undefined ? this.#synced : this.#checkpointed;
-    // A power cut may remove all of a journal-backed log that was never synced.
+    // A failed sync must be remembered, unless nothing was ever synced and the whole log is gone.
     if (this.#writeFailed && Math.max(end, this.#synced) > 0) {
       throw new Error('a log was opened as intact although a sync of it had failed');
     }
@@ -452,7 +452,7 @@ class InjuriesRun {
     this.#checkpointed = Math.min(this.#checkpointed, end);
     this.#start = start;
     this.#epoch = Math.max(this.#epoch, log.latestEpoch) + 1;
-    // Write a checkpoint now, or damage that is found late would be blamed on the next disk fault.
+    // Checkpoint now, so that leftover damage surfaces here and is not blamed on the next fault.
     await this.#checkpoint(directory, log);
   }
 

@@ -1,7 +1,7 @@
 /**
- * Three brokers with separate controllers, a group, and greedy clients. The quorum is lost again and again, and the network
- * splits before, during or after that. While only the quorum is lost, each partition must take writes, and the group must
- * process them. A leader that is replaced meanwhile must send its clients away (P9).
+ * Repeatedly takes the controller quorum away from three busy brokers, and also partitions the
+ * network. While only the quorum is missing, partitions must accept writes and a consumer group
+ * must keep working. A leader that gets replaced must stop serving its clients (invariant P9).
  */
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { Scenario } from '../cluster/run.ts';
@@ -28,7 +28,7 @@ const SETTINGS = {
   'replica.lag.time.max.ms': '1500',
   'leader.handback.delay.ms': '200',
 };
-/** After this long without a controller, the leases of brokers and SDK group members would normally have ended. */
+/** A controller outage this long outlasts the normal leases of partition leaders and group members. */
 const LEASES_END_MS = 4_500;
 const SERVED_WITHIN_MS = 3_000;
 

@@ -1,7 +1,8 @@
 /**
- * Topics with long, odd or internal-looking names, created and deleted while brokers lose power or
- * are down. Half of the disks ignore case. Some data directories have the old layout. In the end every acknowledged record of the
- * remaining topics is read, and each broker has the directories of its replicas and no others (N1).
+ * Creates and deletes topics with long or unusual names while brokers fail. Half of the disks
+ * ignore case, and some have an earlier release's directory names. In the end all acknowledged
+ * records must be readable, and each broker must have only its replicas' directories (invariant
+ * N1).
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
@@ -36,7 +37,7 @@ const ODD_NAMES = [
     '-0',
   ],
 ];
-/** Names that mean the same, or a device, on macOS or Windows. */
+/** Topic names that are unsafe as file names: they differ only in case, or are reserved on Windows (`nul`). */
 const UNPORTABLE_NAMES = ['orders', 'Orders', 'ORDERS', 'nul.1', 'NUL.1'];
 const LENGTHS = [1, 20, 180, 181, 222, 223, 240, 248, 249];
 
@@ -119,7 +120,7 @@ function drawName(prng: Prng): string {
   return ('x'.repeat(prng.pick(LENGTHS) - 1) + end).slice(-249);
 }
 
-/** Lists a broker's missing and surplus directories. It has every partition, but an empty one needs no directory. */
+/** Lists a broker's missing and surplus partition directories. It assumes that the broker hosts all partitions. */
 export function wrongDirectories(
   { broker, disk, dataDir }: ReplicaOnDisk,
   topics: readonly WrittenTopic[],
@@ -149,7 +150,7 @@ const directoriesIn = (disk: Disk, path: string): string[] =>
     .filter(({ directory }) => directory)
     .map(({ name }) => name);
 
-/** Converts the data directory to the old layout, durably. */
+/** Converts a data directory to format version 1, with the directory names of earlier releases. */
 function toOldLayout(disk: Disk, root: string): void {
   for (const name of directoriesIn(disk, root)) {
     const partition = identifyPartition(disk, root, name);

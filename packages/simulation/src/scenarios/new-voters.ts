@@ -38,7 +38,7 @@ export const newVotersRun: Scenario = scripted('new-voters', async ({ world, prn
     snapshotEntries: prng.pick([5, 10_000]),
     settings: (id) => SETTINGS[id] ?? {},
   });
-  // The later nodes start first, and must not found a cluster.
+  // Start the future voters before the initial ones. They must not form a cluster of their own.
   for (const id of [...LATER, BROKER]) cluster.boot(id);
   await world.sleep(prng.between(0, 2000));
   await cluster.start(FIRST);

@@ -1,9 +1,8 @@
 /**
- * Clients in another language. Each gets a producer id by a plain call and numbers its
- * `Produce.Send` calls. They time out, repeat calls through any broker while leaders fail, and
- * repeat some calls that were answered. Some copy records that are days old while others write new
- * ones. A stranger has already written under ids that were not assigned yet. Every record must be
- * there exactly once, at the place in each of its receipts (I0, I1, I2).
+ * Tests idempotent writes by clients without the SDK, which put their own sequence numbers on
+ * `Produce.Send` calls. They retry through random brokers while leaders fail, and some use old
+ * timestamps. Beforehand, an intruder tries to write with producer ids that are not assigned yet.
+ * Each record must be stored exactly once, at its acknowledged offset (invariants I0 to I2).
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
@@ -89,7 +88,7 @@ export const numberedSendsRun: Scenario = scripted(
 async function forge(caller: Caller, topicId: string): Promise<void> {
   const { ports, channels, prng, world } = caller.deps;
   if (prng.chance(0.5)) {
-    // Make the brokers reserve their id blocks first, so that the forged ids fall into them.
+    // Make each broker reserve a block of producer ids, so that the forged ids lie in those blocks.
     for (const id of channels.keys()) await caller.newProducer(id);
     await world.sleep(100);
   }
@@ -98,7 +97,7 @@ async function forge(caller: Caller, topicId: string): Promise<void> {
       onMessage: () => undefined,
       onEnd: () => undefined,
     });
-    // Guess the producer ids as an outsider would, with zeros for their random bits.
+    // A producer id is a serial number plus random bits. An intruder can guess only the former.
     for (const id of SERIALS_TO_COME.map((serial) => serial * SALTS)) {
       for (let partition = 0; partition < PARTITIONS; partition++) {
         const builder = new BatchBuilder();
@@ -159,9 +158,7 @@ class Caller {
     this.deps = deps;
   }
 
-  /**
-   * `giver`: the broker that is asked first for a producer id. `isBackfill`: the records are old.
-   */
+  /** Gets a producer id from broker `giver`, and sends records. With `isBackfill`, their timestamps are days old. */
   async writeAll(giver: number, isBackfill: boolean): Promise<void> {
     const { prng, world, written } = this.deps;
     const { producerId, producerEpoch } = await this.newProducer(giver);
@@ -195,7 +192,7 @@ class Caller {
     return sendRequest({ topic: TOPIC, records, timeoutMs: 2_000, ...numbers });
   }
 
-  /** A producer id and its epoch. `giver`: the broker that is asked first. */
+  /** Gets a new producer id and epoch. It asks broker `giver` first, and retries at random brokers. */
   async newProducer(
     giver: number,
   ): Promise<Pick<InitProducerIdResponse, 'producerId' | 'producerEpoch'>> {
@@ -240,8 +237,8 @@ class Caller {
 }
 
 /**
- * Whether to retry. A restarted broker may not know a producer id yet, but must know the topic
- * (P7). Sequence errors are final.
+ * Whether a failed send may be retried. A restarted broker may briefly not know a producer id, so
+ * that error is retried. An unknown topic or a wrong sequence would be a bug.
  */
 function mayTryAgain(error: unknown): boolean {
   if (!(error instanceof RpcError) || error.code === 'UNKNOWN_TOPIC_OR_PARTITION') return false;

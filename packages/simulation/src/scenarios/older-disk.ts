@@ -1,8 +1,7 @@
 /**
- * A broker comes back with an older copy of its data directory, from before one of its later
- * starts. The controller or another voter must refuse it before it can act. A broker killed between
- * recording a start and registering must not be refused. A refused broker is wiped, as its last log
- * line says, and becomes healthy again.
+ * Restarts a broker on an outdated copy of its data directory. The cluster detects that by the
+ * number of starts stored there, and must refuse the broker until its disk is wiped. A broker that
+ * was merely killed during startup must not be refused.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Scenario } from '../cluster/run.ts';
@@ -13,7 +12,7 @@ import type { Rig } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
-/** Three brokers with controllers, and one without. */
+/** Four brokers, of which the first three are also controllers. */
 const NODES = { brokers: 4, voters: [0, 1, 2] };
 
 export const olderDiskRun: Scenario = scripted('older-disk', async ({ world, prng, start }) => {

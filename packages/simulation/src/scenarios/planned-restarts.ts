@@ -16,7 +16,7 @@ const WRITE_MAX_MS = 1_000;
 export const plannedRestartsRun: Scenario = scripted('restarts', async ({ world, prng, start }) => {
   const ttlMs = prng.chance(0.2) ? 30_000 : 5_000;
   const addressChanges = { ttlMs, changeChance: 1, reuseChance: prng.pick([0, 1]) };
-  // A fourth broker is no voter.
+  // Sometimes add a fourth broker, which is not a controller.
   const brokers = prng.pick([3, 3, 4]);
   const rig = await start({
     brokers,
@@ -25,7 +25,8 @@ export const plannedRestartsRun: Scenario = scripted('restarts', async ({ world,
     addressChanges,
   });
   const { cluster, client } = rig;
-  // A broker with a partition's only replica registers at once, before all nodes can reach it.
+  // Sometimes add unreplicated partitions. A restarted broker that has one registers at once,
+  // without waiting until the other nodes can reach its new address.
   const isNeeded = prng.chance(0.3);
   if (isNeeded)
     await client.admin.createTopic({ topic: 'single', assignment: cluster.ids.map((id) => [id]) });

@@ -1,6 +1,6 @@
 /**
- * Three logs share a small budget for producers, through floods, truncations, restarts and power
- * cuts. The model is the list of each log's batches with the times of their appends (I4).
+ * Tests the eviction of producer state when three logs share a small memory limit for it (invariant
+ * I4). The logs get many producers, truncations, restarts and power cuts.
  */
 import { assert, defined } from '@relevo/base/assert';
 import { brokerId, producerEpoch, producerId, uuid } from '@relevo/base/ids';
@@ -28,9 +28,9 @@ const ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const PARTITIONS = [0, 1, 2];
 const STEPS = 60;
 const MIN_AGE_MS = 10_000;
-/** The budget of this heap holds about 100 producers. */
+/** A pretended heap size, so small that the state of only about 100 producers fits into its share. */
 const HEAP_BYTES = 320_000;
-/** Limits the batches of producers that the logs must not evict, such as those with an open transaction. */
+/** The most batches to write for producers whose state cannot be evicted, such as transactional ones. */
 const KEPT_MAX = 12;
 
 export const producerBudgetRun: Scenario = async (seed) => {

@@ -30,7 +30,7 @@ export const queuesRun: Scenario = staged(async (world) => {
   });
   const { faults, stage } = workload;
   if (hasProxies) stage.count('kafka.proxy');
-  /** The leader of the first partition of jobs, if all replicas are in sync. */
+  /** The leader of partition 0 of the job topic, or undefined while the cluster is unhealthy. */
   const healthyLeader = (): number | undefined =>
     cluster.unhealthy().length > 0 ? undefined : cluster.leaderOf(`${JOBS}-0`)?.broker;
 
@@ -48,8 +48,7 @@ export const queuesRun: Scenario = staged(async (world) => {
   stage.phase = 'faults';
   for (let round = prng.integer(1, 2); round > 0; round--) {
     const writer = await faults.aim(TRIGGERS);
-    // Faults may also hit the job partition's leader, which waits for the write that triggered
-    // them.
+    // `writer` may be a coordinator. The job partition's leader is a second target for faults.
     const leader = healthyLeader() ?? writer;
     const running = [...workload.clients]
       .filter(() => prng.chance(0.25))

@@ -1,11 +1,10 @@
 /**
- * Bits flip in logs that nobody reads: of followers, leaders and the last in-sync replicas. A scrub
- * must find each flip, and the log must be repaired as soon as another replica runs.
+ * Flips bits in logs that no client reads. The background scrub must find each flip, and the log
+ * must be repaired as soon as another replica is running.
  *
- * In half of the rounds the disk lets the repair fail. If other replicas can take over, the damaged one goes offline and is copied
- * again. Otherwise it keeps serving its intact records until one can. Each logs this in one line.
- * No partition is without a leader while a replica with all records runs, and no acknowledged
- * record is lost.
+ * In half of the rounds, a disk error makes the repair fail. The damaged replica must then go
+ * offline and be copied again, but only once other replicas can take over. Until then it serves its
+ * intact records. No acknowledged record may be lost.
  */
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
@@ -35,7 +34,7 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
     'log.scrub.interval.ms': String(prng.integer(500, 5000)),
     'log.scrub.io.max.bytes.per.second': String(prng.pick([65_536, 2 ** 20])),
   };
-  /** The errors and repairs that were not checked yet. */
+  /** The brokers' log messages about errors and repairs that the scenario has not checked yet. */
   const fresh: string[] = [];
   world.logListeners.add(({ level, event, process }) => {
     if (level === 'error' || event === REPAIRED) fresh.push(`${process}: ${event}`);
@@ -96,7 +95,7 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
     const isRepaired = repairs.chance(0.5);
     if (!isRepaired) cluster.process(victim).disk.fail({ operation: 'open', path: /\.repaired/ });
     flipInBatch(cluster, victim, partitionName(TOPIC, 0), prng);
-    // Write only after the bit flip, so that it hits records that the stopped replicas have too.
+    // Write after the flip: the stopped replicas lack these records, and could not repair them.
     if (mayWrite) await write(0, 10);
     const staysInUse = leads || isRepaired ? away.length === 2 : 2 - away.length < minIsr;
     const [waits, ends] = isRepaired ? [NO_COPY, REPAIRED] : [STAYS_IN_USE, LEAVES];
@@ -116,7 +115,7 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
 
   await cluster.untilWhole();
   await write(5, 60);
-  // A flip may only hit records that the other replicas have too.
+  // Wait for replication, so that each record that gets damaged has an intact copy elsewhere.
   await topic.untilCopied();
   for (let round = prng.integer(2, 4); round > 0; round--) {
     await damage();

@@ -1,7 +1,7 @@
 /**
- * A leader that reaches no controller may extend its lease under several conditions (P9, G4). Each
- * script replaces such a leader so that only one of them stops it. Node 3 is the only controller.
- * `--profile` chooses the script; without it, the seed does.
+ * A partition leader that cannot reach a controller may keep serving, and several safeguards stop
+ * it if it gets replaced (invariants P9, G4). Each script here tests one safeguard alone. Node 3 is
+ * the only controller. `--profile` chooses the script; without it, the seed does.
  */
 import { defined } from '@relevo/base/assert';
 import { HeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
@@ -124,7 +124,10 @@ async function forceElection({ world }: Rig): Promise<void> {
   await admin.alterTopicConfig({ topic: TOPIC, set: UNCLEAN });
 }
 
-/** Checks that the leader serves while the controller is down. Then cuts it off from `others`, to be replaced. */
+/**
+ * Checks that a leader keeps serving while the controller is down. Then it cuts the leader off from
+ * the nodes `others` and restarts the controller, which elects a new leader.
+ */
 async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<void> {
   const { world, cluster, client } = rig;
   const topic = await createTopic(rig);
@@ -141,7 +144,7 @@ async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<
   await topic.write(0);
 }
 
-/** A member's heartbeat reaches the old coordinator just after the new one has started its session timer. */
+/** A coordinator must accept heartbeats while the controller is down, but refuse them once it is replaced. */
 async function replaceCoordinator(rig: Rig): Promise<void> {
   const { world, cluster } = rig;
   await createTopic(rig);

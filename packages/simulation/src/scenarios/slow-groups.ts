@@ -1,8 +1,7 @@
 /**
- * Groups read more slowly than retention deletes, in a topic with `group.protects.retention`. Meanwhile brokers die and
- * freeze: leaders of the topic, and the coordinators that tell them how far the groups are.
- *
- * Every group must read every record (G3). When all have read everything, all replicas must delete it.
+ * Tests `group.protects.retention`, which keeps records until slow consumer groups have read them,
+ * while leaders and coordinators die and freeze. Each group must get every record (invariant G3).
+ * Afterwards, retention must delete the records on all replicas.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Channel, Ports, Timers } from '@relevo/base/ports';
@@ -88,7 +87,8 @@ export const slowGroupsRun: Scenario = scripted('slow groups', async ({ world, p
   await Promise.all(writers.map((stop) => stop()));
   isWritten = true;
   await Promise.all(reading);
-  // Only the last segment may be left on each replica.
+  // Everything is consumed, so wait until retention has deleted all but each replica's last
+  // segment.
   for (const endMs = world.nowMs + 2 * WITHIN_MS; ; await world.sleep(1000)) {
     const logs = (await client.admin.describeLogDirs({ topics: [TOPIC] })).flatMap(
       (dir) => dir.logs,

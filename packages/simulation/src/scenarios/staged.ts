@@ -1,4 +1,4 @@
-/** The world and the cluster of the scenarios `transactions` and `queues`. */
+/** Sets up the simulated network and the cluster for the scenarios `transactions` and `queues`. */
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { simulate } from '../cluster/run.ts';
@@ -18,7 +18,8 @@ export const staged =
       meanMs: prng.pick([0.2, 1]),
       tailChance: prng.pick([0.005, 0.05]),
       tailMs: 10,
-      // Delay some coordinator calls, so that a marker can overtake the coordinator's answer.
+      // Delay some calls to coordinators, so that their replies can arrive after transaction
+      // markers.
       hiccups: {
         path: CoordinatorsService.calls.path,
         chance: prng.pick([0, 0.3, 0.3, 0.3]),

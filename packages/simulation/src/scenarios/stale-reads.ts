@@ -28,7 +28,10 @@ const LATEST = -1;
 /** How many records before the end a plain consumer begins. */
 const LAST_RECORDS = 3;
 
-/** Short sessions let a new controller fence the old, isolated one's node before that node notices anything. */
+/**
+ * Broker sessions expire before the election timeout. So a new controller can fence the node of an
+ * isolated old controller, before that node notices that it has been deposed.
+ */
 const SHORT_SESSIONS = {
   'broker.session.timeout.ms': '450',
   'broker.heartbeat.interval.ms': '100',
@@ -50,7 +53,7 @@ export const staleReadsRun: Scenario = scripted('stale-reads', async ({ world, p
   const settings = prng.chance(0.75) ? SHORT_SESSIONS : {};
   const rig = await start({ settings: () => settings });
   const { cluster } = rig;
-  // Each broker leads one partition, the active controller too.
+  // Give each broker one partition to lead, including the broker that is the active controller.
   const assignment = cluster.ids.map((first) => [first, (first + 1) % 3, (first + 2) % 3]);
   const { topicId } = await rig.client.admin.createTopic({ topic: TOPIC, assignment });
   const topic = new WrittenTopic(rig, TOPIC);

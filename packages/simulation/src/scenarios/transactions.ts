@@ -1,6 +1,7 @@
 /**
- * Writers, processors and read_committed readers of both protocols, while brokers and clients fail. After the faults each
- * writer must commit again, and nothing may stay open. `../workloads/transactions/README.md` lists what is checked.
+ * Runs transactional producers and read_committed consumers, over gRPC and Kafka's protocol, while
+ * brokers and clients fail. Afterwards each producer must commit again, and no transaction may stay
+ * open. `../workloads/transactions/README.md` lists what is checked.
  */
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';

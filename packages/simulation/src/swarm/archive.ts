@@ -68,7 +68,7 @@ export class ArchiveWorkload {
   async finish(others: Promise<unknown>): Promise<void> {
     const { world, cluster } = this.#swarm;
     const chance = this.#prng.pick([0, 0.02]);
-    // Keep some reads of the store failing: many readers of the other workloads start only now.
+    // The final checks read much tiered data, so let some object store reads fail during them.
     const endFailures = this.#checker.store.degrade(
       { ...HEALTHY_STORE, latencyMs: 1, failureChance: chance, garbleChance: chance },
       ({ host, operation, key }) =>
@@ -200,7 +200,7 @@ export class ArchiveWorkload {
     const settings = {
       ...drawShortSettings(world),
       ...plan.settings,
-      // The restored cluster's writers may retry for longer than a short expiration would allow.
+      // Do not let producer ids expire while producers are still retrying at the restored cluster.
       'producer.id.expiration.ms': '86400000',
       'balancer.mode': 'off',
       'backup.interval.ms': '0',

@@ -1,4 +1,4 @@
-/** The coverage counters that many seeds of the profile `mixed` should reach. Those left at zero are reported. */
+/** Lists the situations that a large set of random runs should reach, so that those never reached can be reported. */
 import { PROFILES } from './profiles.ts';
 import {
   BALANCER_STEPS,

@@ -29,9 +29,9 @@ const KIB = 1024;
 const COMPACTION_MS = 6_000;
 /** The minimum length of a run with tiering. A segment can only leave the disk once it rolls, after 1 s or more. */
 const TIERING_MS = 3_000;
-/** About what a change of the voters takes, with its rolling restart. */
+/** Roughly how long adding or removing a voter takes, including the rolling restart. */
 const VOTER_CHANGE_MS = 4_000;
-/** The share of the runs in which a replica counts as idle after only half a second without work. */
+/** The fraction of runs in which `replica.quiet.ms` is lowered, so that replicas go idle after half a second. */
 const QUIET_SHARE = 0.2;
 /** Faults that take effect at once, and so can be aimed at a brief event such as an election. */
 const SUDDEN: readonly StepKind[] = [
@@ -113,7 +113,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODES : drawnLayout;
   const damage = damagesTwo ? { damagedMax: 2 } : {};
   const isSettled = prng.split('settled').chance(profile.settled ?? 0);
-  // Use 128 KiB or more: a smaller journal is mostly full, and logs then sync their own files.
+  // Give the write-ahead journal at least 128 KiB. A smaller one would fill up and be bypassed.
   const journal = isSettled && { 'log.young.bytes.max': String(prng.pick([128, 32_768]) * KIB) };
   const undo = {
     'deleted.topic.retention.ms': String(
@@ -153,12 +153,13 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
         ...(racks.chance(0.5) && { 'leader.preferred.racks': drawPreferredRacks(racks) }),
       }),
       ...(hasArchive && drawArchiveSettings(archive)),
-      // Tell the brokers the latency between racks, or their many tiny uploads would fall behind.
+      // Configure the latency between racks. Otherwise uploads to the object store would lag
+      // behind.
       ...((hasArchive || isDistant) &&
         distance && { 'cluster.round.trip.ms': String(2 * distance.rackDistanceMs) }),
     },
-    // `isSettled` runs need records that are only in the write-ahead journal. Old timestamps would
-    // prevent that, because they are refused or roll the segment.
+    // `isSettled` runs test records that are durable only in the write-ahead journal. Avoid old
+    // timestamps there: they roll the segment, which syncs the records to the log's own files.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: isQuiet ? 0 : prng.pick([1, 1, 2, 3]) }, () =>
       drawReplicatedTopic(prng, { ...layout, ...damage, ...distance, steps }),
@@ -174,7 +175,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   return sites ? withSites(sites, plan) : plan;
 }
 
-/** Adds IP address changes to a plan, and a restart to cause them. It lowers the load, because runs wait for DNS. */
+/** Makes a plan's nodes change their IPs at restarts. Stale DNS makes such runs long, so the load is lowered. */
 function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
   const restart: Step = {
     kind: prng.pick(['kill', 'silentPowerCut', 'powerCutAll', 'rollingRestart']),
@@ -205,7 +206,7 @@ export function drawReplicatedTopic(
   }: Pick<SwarmPlan, 'brokers' | 'steps' | 'damagedMax' | 'rackDistanceMs'>,
 ): TopicPlan {
   if (rackDistanceMs !== undefined) {
-    // Keep min.insync.replicas low, so that only the rack rule stops one rack from acknowledging.
+    // Keep `min.insync.replicas` low, so that it cannot hide a bug in `min.insync.racks`.
     const topic = drawTopic(prng);
     const config = { ...topic.config, 'min.insync.replicas': prng.pick([1, 1, 2]) };
     return { partitions: topic.partitions, replicationFactor: prng.integer(MIN_RACKS, 4), config };
@@ -223,7 +224,7 @@ export function drawReplicatedTopic(
 }
 
 function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
-  // These workloads draw from their own random streams, so they do not change the rest of a plan.
+  // The listed workloads use separate random generators, so they affect no other choice of a seed.
   const drawn = WORKLOADS.filter((each) =>
     (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo', 'archive', 'quiet'].includes(each)
       ? prng.split(each)
@@ -272,14 +273,15 @@ function drawSteps(
   );
   const aimed = triggers.map((trigger) => ({
     ...draw(prng.pick(prng.chance(0.7) ? sudden : faults)),
-    // Start waiting when another fault begins, because faults cause most of the trigger events.
+    // Arm this fault when another one begins, since faults cause most of the events it can wait
+    // for.
     atMs: prng.pick(timed).atMs,
     trigger,
   }));
   return [...timed, ...aimed].sort((one, other) => one.atMs - other.atMs);
 }
 
-/** Draws one or two voter changes. They take seconds, so some faults are repeated later or aimed at a change. */
+/** Plans one or two additions or removals of voters, plus copies of some faults timed to overlap with them. */
 function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
   const copy = (step: Step): Step => ({ ...step, seed: prng.uint32() });
   const changes = [0, VOTER_CHANGE_MS].slice(0, prng.integer(1, 2)).map((afterMs): Step => {
@@ -302,7 +304,7 @@ function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
   ];
 }
 
-/** Draws replica moves, at any time or on the node of a fault. Some faults are repeated at the stages of a move. */
+/** Plans random partition reassignments, plus copies of some faults that strike in the middle of one. */
 function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Step[] {
   const faults = others.filter(({ kind }) => categoryOf(kind) === 'fault');
   const moves = Array.from({ length: prng.integer(1, 4) }, (): Step => {

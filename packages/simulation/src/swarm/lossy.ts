@@ -16,7 +16,7 @@ export const LOSSY_TOPIC = 'lossy';
 export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
   const { world, plan, cluster, client } = swarm;
   const prng = world.prng.split('lossy');
-  // Never combine unclean elections with disk damage: the elected replica holds the only copy.
+  // No unclean elections in runs with disk damage, which could hit the only remaining copy.
   const hasDamage = plan.steps.some(({ kind }) => isDamage(kind));
   const isUnclean = !hasDamage && plan.steps.some(({ kind }) => kind === 'uncleanElection');
   const { topicId } = await client.admin.createTopic({
@@ -26,7 +26,7 @@ export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
     config: {
       'unclean.leader.election.enable': isUnclean,
       'min.insync.replicas': hasDamage ? 2 : prng.pick([1, 1, 1, 2]),
-      // A clock jump must not make the leader refuse a record.
+      // Accept timestamps in the future, because faults make the wall clocks jump.
       'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER,
     },
   });

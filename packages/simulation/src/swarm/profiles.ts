@@ -53,7 +53,7 @@ export interface Profile {
   readonly moves?: number;
   /** The chance that a run's faults wait until new logs have moved from the journal to their own files. Default: 0. */
   readonly settled?: number;
-  /** Whether the nodes start on recorded data directories, and are upgraded. Default: false. */
+  /** Whether the nodes start on an earlier release's data directories, and get upgraded. Default: false. */
   readonly isUpgrade?: boolean;
   /** Whether two of five nodes may be damaged, instead of one. All topics then have five replicas. Default: false. */
   readonly damagesTwo?: boolean;
@@ -65,7 +65,7 @@ export interface Profile {
   readonly hasSites?: boolean;
   /** Whether nodes return from a restart at other IP addresses. Default: false. */
   readonly changesAddresses?: boolean;
-  /** Whether a run ends by checking damaged nodes' directories too, and stopping all nodes cleanly. Default: false. */
+  /** Whether the final checks also cover damaged disks, and require a clean shutdown of all nodes. Default: false. */
   readonly isInspected?: boolean;
   /** The cluster layouts to pick from. Default: all, with the smallest picked most often. */
   readonly layouts?: readonly Layout[];
@@ -282,7 +282,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description:
       'two clusters with a mirror: switches, failovers and rejoins, under faults at both',
     kinds: [
-      // No clock jumps: the model compares a mirror's failover time with acknowledgement times.
+      // Leave out clock jumps, because the checks compare wall-clock times from different hosts.
       ...OUTAGES.filter((kind) => kind !== 'clockJump' && kind !== 'permanentOneWay'),
       'slowDisk',
       'hungDisk',

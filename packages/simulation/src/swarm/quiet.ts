@@ -1,4 +1,4 @@
-/** The workload `quiet` uses its partitions so seldom that they close their files. The fault `quietDamage` hits those files. */
+/** A workload whose replicas are so idle that they close their files, and a fault that damages those closed files. */
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
 import { QUIET_INJURIES, injureQuiet } from '../faults/quiet-injuries.ts';
@@ -22,7 +22,7 @@ export async function startQuiet(swarm: Swarm): Promise<() => Promise<void>> {
     replicationFactor: 3,
     config: {
       'segment.bytes': 65_536,
-      // A clock jump must not make the leader refuse a record.
+      // Accept timestamps in the future, because faults make the wall clocks jump.
       'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER,
     },
   });

@@ -1,7 +1,8 @@
 /**
- * The workload `receipts`: writes records, and verifies their receipts during the faults. A true receipt is never
- * called lost, and a false one is never confirmed. After the faults every replica must have every record,
- * and the false receipt must be called lost. With the workload `compaction`, its receipts are verified too.
+ * Writes records, and asks the cluster to verify their receipts (proofs of the write) during
+ * faults. A genuine receipt must never get the verdict `lost`, and a forged one must never be
+ * confirmed. After the faults, all genuine receipts must be verified, and the forged one must be
+ * `lost`.
  */
 import { defined } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client';
@@ -37,7 +38,7 @@ export class Receipts {
   }
 
   async createTopic(): Promise<void> {
-    // A clock jump must not make the leader refuse a record.
+    // Accept timestamps in the future, because faults make the wall clocks jump.
     const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
     const topic = { topic: RECEIPTS_TOPIC, partitions: 1, replicationFactor: REPLICAS, config };
     await this.#swarm.client.admin.createTopic(topic);
@@ -62,9 +63,9 @@ export class Receipts {
 }
 
 interface Tokens {
-  /** These records must be in the log. */
+  /** The receipt tokens of records that must still be in the log. */
   readonly kept: readonly string[];
-  /** Compaction may have removed these records. Undefined: the topic is not compacted. */
+  /** The receipt tokens of records that compaction may have removed. Undefined if the topic is not compacted. */
   readonly replaced?: readonly string[];
 }
 
@@ -118,7 +119,7 @@ const copiesIn = ({ replicas }: ReceiptCheck, isCompacted: boolean): number =>
   replicas.filter(({ state }) => state === 'identical' || (isCompacted && state === 'equal'))
     .length;
 
-/** A receipt for another record at the same offset. */
+/** Forges a receipt token: it has the same offset, but a wrong record checksum. */
 function forged(token: string): string {
   const claim = defined(parseToken(token), 'a valid token');
   return formatToken({ ...claim, recordCrc: (claim.recordCrc ^ 1) >>> 0 });

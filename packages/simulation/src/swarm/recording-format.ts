@@ -13,6 +13,6 @@ export interface Recording {
   readonly records: readonly (Place & { readonly value: string | null })[];
   /** The offsets of the group `readers`. */
   readonly committed?: readonly Place[];
-  /** True if the recording uses transactions, so that nodes of the previous feature level would refuse it. */
+  /** True if the saved data contains transactions. Nodes that simulate the older release cannot start on it. */
   readonly hasDelivery?: boolean;
 }

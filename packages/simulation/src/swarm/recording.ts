@@ -14,7 +14,7 @@ import type { SwarmCluster } from './swarm-cluster.ts';
 
 const GROUP = 'readers';
 
-/** Puts the files on the disks, durably. The checkers see these writes, and so know the recorded batches. */
+/** Writes the saved data directories of an earlier release to the nodes' simulated disks, and syncs them. */
 export function unpack(world: World, recording: Recording, cluster: SwarmCluster): void {
   const { commit, files, hasDelivery } = recording;
   world.note('phase', 'scenario', `the data directories are from commit ${commit}`);
@@ -49,7 +49,7 @@ export async function disturbFirstStart(world: World, cluster: SwarmCluster): Pr
   await cluster.untilReady(cluster.members);
 }
 
-/** Lifts the rate limits until the cluster is healthy, because a recording may contain a throttled move. */
+/** Lets any throttled reassignment in an earlier release's saved data finish, by removing its throttle. */
 export async function finishRecordedMoves(swarm: Swarm): Promise<void> {
   const stopLifting = liftLimits(swarm);
   await swarm.cluster.untilWhole();

@@ -93,7 +93,7 @@ function differences(
   const stored = cluster.image.topicsByName.get(topic.name)?.storageName ?? topic.name;
   const name = partitionName(stored, partition);
   const replicas = cluster.intactReplicas(name);
-  // Each replica deletes old segments by itself.
+  // Replicas apply retention at different times, so compare from the highest log start offset.
   const starts = replicas.map((replica) => logBatches(replica, name)[0]?.baseOffset ?? end);
   const from = topic.isTrimmed ? Math.max(start, ...starts) : 0;
   return compareReplicas(replicas, stored, partition, end, from).map((text) => `P1: ${text}`);

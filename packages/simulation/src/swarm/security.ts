@@ -24,7 +24,7 @@ export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> 
       cluster.ids.filter((id) => cluster.process(id).alive),
       world.nowMs,
     );
-  // A clock jump must not make the leader refuse a record.
+  // Accept timestamps in the future, because faults make the wall clocks jump.
   const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
   await client.admin.createTopic({ topic, partitions: 1, config });
   const operator = new Operator(swarm, model);

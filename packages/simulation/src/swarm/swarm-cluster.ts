@@ -1,4 +1,4 @@
-/** The nodes of a plan, and a supervisor that restarts them. */
+/** The cluster of a randomized run. Like a process supervisor, it restarts nodes that exit. */
 import { messageOf } from '@relevo/base/errors';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
 import { StartError } from '@relevo/node/start-error';
@@ -40,9 +40,9 @@ export class SwarmCluster extends CheckedCluster {
   readonly outdated: Set<number>;
   /** Brokers that are down for good, unless the cluster turns out to need them. */
   readonly dead: Set<number> = new Set();
-  /** The dead brokers for which a leader has logged that it waits. */
+  /** The ids of dead brokers whose return a partition is waiting for, according to the brokers' log messages. */
   readonly requested: Set<number> = new Set();
-  /** The names of partitions that may be throttled, because a reassignment call had an unknown outcome. */
+  /** The partitions whose reassignment call had an unknown outcome, so that it may have left a throttle behind. */
   readonly unsureLimits: Set<string> = new Set();
   /** By node: until when it may exit because its disk was full or returned errors. */
   readonly failingUntilMs: Map<number, number> = new Map();
@@ -51,7 +51,7 @@ export class SwarmCluster extends CheckedCluster {
   readonly #plan: SwarmPlan;
   readonly #racks: RackChecker | undefined;
   readonly #settings: Readonly<Record<string, string>>;
-  /** By node: how many steps keep it down. */
+  /** For each node, the number of running `keepDown` calls, which prevent its restart. */
   readonly #holds = new Map<number, number>();
   readonly #failedStarts = new Map<number, number>();
 
@@ -109,7 +109,7 @@ export class SwarmCluster extends CheckedCluster {
     this.archive.watch(this);
   }
 
-  /** Starts a member, unless it runs or a step keeps it down. */
+  /** Starts a node, unless it is running, is not part of the cluster, or is held down by a fault. */
   override boot(id: number): void {
     if (this.process(id).alive || this.absent.has(id) || (this.#holds.get(id) ?? 0) > 0) return;
     super.boot(id);
@@ -146,7 +146,7 @@ export class SwarmCluster extends CheckedCluster {
     await this.until(() => (process.alive ? [`node ${id} does not stop`] : []));
   }
 
-  /** Upgrades the nodes that no step has upgraded. */
+  /** Restarts each node that still runs the old version, so that it runs the new one. */
   async finishUpgrade(): Promise<void> {
     for (const id of this.outdated) {
       this.outdated.delete(id);
@@ -208,7 +208,7 @@ export class SwarmCluster extends CheckedCluster {
   }
 }
 
-/** Removes the parts that differ between runs. */
+/** Replaces the paths and numbers in a message with placeholders, so that it is the same in all runs. */
 const shortened = (text: string): string =>
   text
     .replace(/[\w./-]*\/[\w./-]+/g, 'PATH')

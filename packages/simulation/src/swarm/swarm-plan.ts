@@ -29,7 +29,7 @@ export const NETWORK_FAULTS = [
 ] as const;
 export const DISK_FAULTS = ['slowDisk', 'hungDisk', 'fullDisk'] as const;
 export const STORE_FAULTS = ['storeOutage', 'flakyStore', 'garbledReads'] as const;
-/** These destroy data. In one run they hit at most `damagedMax` nodes, so an intact copy always remains. */
+/** The faults that destroy data. A run limits them to so few nodes that an intact copy always remains. */
 export const DAMAGE = [
   'bitFlip',
   'zeroedSector',
@@ -56,9 +56,9 @@ export const OPERATIONS = [
   'rollingRestart',
   'rollingUpgrade',
 ] as const;
-/** Admin operations that change the voters. They are drawn separately, with `Profile.voterChanges`. */
+/** The admin operations that change the quorum's voters. */
 export const VOTER_CHANGES = ['addVoter', 'removeVoter'] as const;
-/** Admin operations that move replicas. They are drawn separately, with `Profile.moves`. */
+/** The admin operations that reassign partitions. */
 export const MOVE_STEPS = [
   'move',
   'redirectMove',
@@ -147,7 +147,7 @@ export interface Step {
   readonly trigger?: Trigger;
   /** Seeds the step's own choices. */
   readonly seed: number;
-  /** With two sites: the round and phase from which `atMs` counts, and which site or link the fault hits. */
+  /** In runs with two mirrored clusters: during which phase of which takeover the fault comes, and what it hits. */
   readonly during?: {
     readonly round: number;
     readonly phase: RoundPhase;
@@ -155,25 +155,25 @@ export interface Step {
   };
 }
 
-/** The phases of one change of sites: the three stages of the operator's work, and a mirrored topic's states. */
+/** The phases of a standby cluster's takeover: normal load, the handover, and the old cluster rejoining as a mirror. */
 export type RoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
 
-/** One change of sites: the standby takes over, and the old site mirrors it. A `drill` is undone afterwards. */
+/** One takeover by the standby cluster. A `switch` is planned, and a `drill` is a trial failover that is undone. */
 export interface Round {
   readonly kind: 'switch' | 'failover' | 'drill';
   readonly loadMs: number;
   /** What befalls the old site before a failover. */
   readonly disaster: 'none' | 'cut off' | 'power cut';
-  /** Whether over half of the table's `delete.retention.ms` passes before the rejoin. */
+  /** Whether the old cluster rejoins so late that over half of the compacted topic's tombstone retention has passed. */
   readonly isLate: boolean;
 }
 
-/** A power cut of a whole site during a mirror command. Commands are sent to the mirroring site, `copy`. */
+/** A power cut of a whole cluster, the mirror's source or its copy, while an operator's mirror command runs. */
 export interface SiteLoss {
   readonly round: number;
   readonly command: 'create' | 'switch' | 'failover' | 'rejoin';
   readonly site: 'source' | 'copy';
-  /** `atMs` counts from when a topic enters this phase, or else from the start of the command. */
+  /** The power cut comes `atMs` after a mirrored topic enters this phase. Default: after the command starts. */
   readonly phase?: MirrorPhase | undefined;
   readonly atMs: number;
 }
@@ -225,9 +225,9 @@ export interface SwarmPlan extends Layout {
   readonly damagedMax?: number;
   /** At the end, the directories of damaged nodes are checked too, and all nodes must stop cleanly. */
   readonly isInspected?: boolean;
-  /** Whether faults wait until new logs have their own files, so that they hit buffered appends. Default: false. */
+  /** Whether faults begin only after new logs have moved from the shared journal to their own files. Default: false. */
   readonly isSettled?: boolean;
-  /** Which recorded data directories the nodes start on, modulo their count. It needs `RECORDED_LAYOUT`. */
+  /** For upgrade runs: the index of the saved data set of an earlier release that the nodes start on. */
   readonly recording?: number;
   /** The nodes are in `RACKS`, with this delay each way between two racks. Default: there are no racks. */
   readonly rackDistanceMs?: number;
@@ -241,7 +241,7 @@ export interface SwarmPlan extends Layout {
 
 export const RACKS: readonly string[] = ['rack-0', 'rack-1', 'rack-2'];
 export const rackOf = (id: number): string => `rack-${id % RACKS.length}`;
-/** No topic of a plan with racks has a lower `min.insync.racks`. */
+/** The lowest `min.insync.racks` that any topic has in a run with racks. */
 export const MIN_RACKS = 2;
 
 /** The cluster layouts that plans are drawn from, smallest first. */
@@ -255,7 +255,7 @@ export const LAYOUTS: readonly Layout[] = [
   { nodes: 7, brokers: 7, voters: 7 },
 ];
 
-/** Any two of these nodes are a minority. */
+/** A cluster with five voters, which keeps its quorum when two nodes are damaged. */
 export const FIVE_NODES: Layout = { nodes: 5, brokers: 5, voters: 5 };
 /** The layout for upgrade runs, in which nodes 1 to 3 get the recorded data directories. */
 export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };

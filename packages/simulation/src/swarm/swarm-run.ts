@@ -1,4 +1,4 @@
-/** One run of the swarm: starts the cluster and the workloads of a plan, carries out its steps, and checks the end. */
+/** Executes one random test plan: starts its cluster and workloads, injects its faults, and runs the final checks. */
 import { defined } from '@relevo/base/assert';
 import { movedLogs } from '../checkers/move-checker.ts';
 import { countQuiescence } from '../checkers/quiet-checker.ts';
@@ -23,7 +23,7 @@ import { describeLayout } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 import { STARTERS } from './workloads.ts';
 
-/** A journal-backed log gets its own files within this time. */
+/** A new log lives only in the broker's shared journal at first. It gets its own files within this time. */
 const YOUNG_MS = 2_200;
 
 export interface SwarmOptions extends RunOptions {
@@ -97,7 +97,7 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
   if (plan.isSettled === true) await world.sleep(YOUNG_MS);
   world.note('phase', 'scenario', 'the steps begin');
   await runSteps(swarm, moments);
-  // Nodes of the older version refuse MQTT devices and create no restore points, so upgrade them.
+  // The final checks of MQTT and backups need the new version, so upgrade any remaining old nodes.
   if (plan.workloads.includes('mqtt') || archive !== undefined) await cluster.finishUpgrade();
   await cluster.untilFeatures();
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');

@@ -1,4 +1,4 @@
-/** Fits the workloads of the other scenarios into the swarm. Each brings its own checkers. */
+/** Adapts the workloads of the scripted scenarios, with their checks, for use in randomized runs. */
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import { COMPACTED_PARTITION, CompactedKeys } from '../workloads/compacted-keys.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
@@ -65,7 +65,7 @@ export const STARTERS: Readonly<
     const { world, plan, cluster, client } = swarm;
     const receiptTokens = plan.workloads.includes('receipts');
     const keys = new CompactedKeys(world, world.prng.split('compaction'));
-    // A clock jump must not make the leader refuse a record.
+    // Accept timestamps in the future, because faults make the wall clocks jump.
     await keys.createTopic(client, { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER });
     const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS, receiptTokens });
     const stop = repeat(async () => {

@@ -1,4 +1,4 @@
-/** Counts what runs have reached: what the scenario counts itself, error codes, and transitions. */
+/** Measures what simulation runs have exercised: the scenarios' own counters, error codes and logged state changes. */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { LogLine } from '../world/world.ts';
 
@@ -35,7 +35,7 @@ export const TRANSITIONS: readonly string[] = [
   'emptied a log',
 ];
 
-/** The error codes and transitions of one run. */
+/** Counts how often each error code and each logged state change occurs in one run. */
 export class RunCoverage {
   readonly #counts = new Map<string, number>([
     ...Object.keys(ERRORS)
@@ -48,7 +48,7 @@ export class RunCoverage {
     this.#count(`transition: ${event}`);
   }
 
-  /** Finds the error codes at any depth of a message of either protocol. */
+  /** Counts the error codes in a decoded gRPC or Kafka message, including those in nested fields. */
   received(message: unknown): void {
     if (typeof message !== 'object' || message === null || ArrayBuffer.isView(message)) return;
     for (const [name, value] of Object.entries(message)) {

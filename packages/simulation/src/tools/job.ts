@@ -16,13 +16,13 @@ export interface Job {
   readonly scenario: ScenarioName;
   readonly seed: number | string;
   readonly profile?: string | undefined;
-  /** The name of a mutation. Only a worker whose bundle was built with it may run the job. */
+  /** The name of a deliberate bug, for mutation testing. The job must run on a build that contains this bug. */
   readonly mutation?: string | undefined;
   /** Replaces the plan that the seed would draw. */
   readonly plan?: unknown;
   /** Which transcript to return. Default: a short one, and only if the run fails. */
   readonly transcript?: 'short' | 'full' | undefined;
-  /** Whether to count error codes and transitions. Default: false. */
+  /** Whether to count the run's error codes and state changes for the coverage report. Default: false. */
   readonly hasCoverage?: boolean;
 }
 
@@ -70,7 +70,7 @@ export async function runJob(
         message: messageOf(error),
         stack: cause instanceof Error ? (cause.stack ?? '') : '',
       },
-      // A scenario that uses no `World` produces no observed lines, and brings its own transcript.
+      // If no lines were captured, use the transcript that came with the scenario's error.
       transcript: lines.length > 0 ? lines : own,
       cpuMs: cpuMs() - before,
     };

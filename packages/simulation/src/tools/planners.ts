@@ -1,4 +1,4 @@
-/** The scenarios that draw a plan of plain data before they begin. Only these can be shrunk. */
+/** The scenarios whose faults are planned in advance, so that a failing plan can be reduced to a minimal one. */
 import type { RunFigures, RunOptions } from '../cluster/run.ts';
 import type { ScenarioName } from '../scenarios.ts';
 import { describeFault, drawPlan } from '../scenarios/failover-plan.ts';

@@ -1,7 +1,7 @@
 /** Sums up the runs of many seeds. */
 import type { Outcome } from './job.ts';
 
-/** One flat object with units in the names. `--json` writes it. */
+/** The totals of a set of simulation runs, as the option `--json` writes them. */
 export interface Summary {
   readonly seeds: number;
   readonly failedSeeds: number;

@@ -1,6 +1,6 @@
 /**
- * What happened in a run, for people: faults, cut links, leaders, acknowledgements, warnings. The short form leaves out
- * routine log lines, and shows only the last acknowledgement of each target between two other lines.
+ * A readable timeline of a run's faults, leader changes, acknowledgements and warnings. The short
+ * form omits routine log lines, and condenses consecutive acknowledgements to the latest ones.
  */
 import { TRANSITIONS } from './coverage.ts';
 

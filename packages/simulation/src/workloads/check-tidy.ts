@@ -70,7 +70,7 @@ export async function checkTidy(
   await world.until(what, isTidy, TIDY_WITHIN_MS, () => strange().join(', '));
 }
 
-/** Whether the directory says that it belongs to a deleted topic. A flipped bit may change the id. */
+/** Whether a partition directory belongs to a deleted topic, going by its name or the topic id stored in it. */
 function isOfDeleted(
   disk: SimulatedDisk,
   directory: string,
@@ -81,7 +81,7 @@ function isOfDeleted(
   return owner !== undefined && deletedIds.has(owner);
 }
 
-/** A directory of an existing topic or of the quorum that was set aside for inspection. */
+/** Whether this is a damaged directory of the quorum or of a `known` partition, renamed to keep it for inspection. */
 const isAsideOf = (name: string, known: ReadonlySet<string>): boolean =>
   /^quorum\.damaged(\.\d+)?$/.test(name) ||
   (name.endsWith('.set-aside') && [...known].some((each) => name.startsWith(`${each}~`)));

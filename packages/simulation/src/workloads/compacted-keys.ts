@@ -16,11 +16,11 @@ export const COMPACTED_TOPIC = 'prices';
 export const COMPACTED_PARTITION: string = partitionName(COMPACTED_TOPIC, 0);
 const WITHIN_MS = 60_000;
 const WRITE_WITHIN_MS = 180_000;
-/** The smallest `segment.bytes`. */
+/** The lowest value that `segment.bytes` allows. */
 const SEGMENT_BYTES = 65_536;
 const VALUE_BYTES_MAX = 8_000;
 
-/** What a replica has for a key. */
+/** The latest record of one key. */
 interface Latest {
   readonly offset: number;
   readonly value: string | null;
@@ -43,14 +43,14 @@ export class CompactedKeys {
     this.#prng = prng;
   }
 
-  /** The tokens of the records that compaction must keep, as long as nothing more is written. */
+  /** The receipt token of each key's latest record, except for tombstones. Compaction must keep these records. */
   get latestTokens(): string[] {
     return [...this.#expected.values()].flatMap(({ value, token }) =>
       value === null || token === undefined ? [] : [token],
     );
   }
 
-  /** Creates the topic, with retries: it is refused until all brokers are known to support compaction. */
+  /** Creates the compacted topic. It retries, because that fails until all brokers have announced the feature. */
   async createTopic(client: Relevo, settings: Record<string, number> = {}): Promise<void> {
     const prng = this.#prng;
     const config = {
@@ -106,7 +106,7 @@ export class CompactedKeys {
     return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
   }
 
-  /** Checks what a new consumer reads. Returns the end of the log. */
+  /** Checks that a new consumer gets the latest value of each key. Returns the log end offset. */
   async checkConsumer(rig: Rig): Promise<number> {
     const end =
       (
@@ -138,7 +138,7 @@ export class CompactedKeys {
   #check(reader: string, found: ReadonlyMap<string, Latest>): void {
     for (const [key, { offset, value }] of this.#expected) {
       const has = found.get(key);
-      // A tombstone may be gone.
+      // A deleted key may have its tombstone, or no record at all if compaction has removed that.
       if (value === null && (has === undefined || has.value === null)) continue;
       if (has?.value === value && has.offset === offset) continue;
       const shown = ({ offset: at, value: text }: Latest): string =>

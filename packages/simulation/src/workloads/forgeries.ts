@@ -41,7 +41,7 @@ export interface ForgeriesOptions {
 
 const CLUSTER = 'simulated';
 const TERM_MAX = 2 ** 31 - 1;
-/** The range by which a forged message's term is ahead of the current term. */
+/** A forged Raft message's term exceeds the real term by between `CLIMB_MIN` and `CLIMB_MAX`. */
 const CLIMB_MIN = 2 ** 16;
 const CLIMB_MAX = 2 ** 24 - 1;
 const CLIMB_CHANCE = 0.3;
@@ -173,7 +173,7 @@ export class Forgeries {
     return forgery('bidi', RaftService.peer.path, RaftMessageCodec.encode(message));
   }
 
-  /** Forges a valid message with a far higher term, to use up terms, or a heartbeat with an impossible commit index. */
+  /** Forges a Raft message with a far higher term, or a new leader's heartbeat with an impossible commit index. */
   #climb(): Forgery {
     const prng = this.#prng;
     const to = prng.integer(0, 2);

@@ -1,4 +1,4 @@
-/** An instance of a service: a process with a consumer of the group. */
+/** A simulated process that runs one member of a consumer group, using the SDK. */
 import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo, RelevoError, serializers } from '@relevo/client';
@@ -20,11 +20,11 @@ export interface GroupMemberOptions {
   readonly workMs: number;
   /** Whether the members are static: they have an instance id, and keep their partitions across restarts. */
   readonly isStatic: boolean;
-  /** True if the run has no crashes or cuts, so that no record may be processed twice without need. */
+  /** True if the run has no faults. The member then avoids anything that could process a record twice. */
   readonly isGentle: boolean;
 }
 
-/** An instance of a service, whichever protocol it speaks. */
+/** A simulated consumer group member, which uses either the SDK or the Kafka protocol. */
 export interface GroupInstance {
   readonly name: string;
   readonly process: SimulatedProcess;
@@ -90,7 +90,8 @@ export class GroupMember implements GroupInstance {
       await this.#consumer?.commit([{ topic, partition, offset: offset + 1, leaderEpoch }]);
       this.#options.ledger.confirm(partition, offset + 1);
     } catch (error) {
-      // The partition is lost, or the coordinator is away.
+      // Commits may fail: the partition may have been revoked, or the coordinator may be
+      // unavailable.
       if (!(error instanceof RelevoError)) throw error;
     }
   }
@@ -119,8 +120,8 @@ export class GroupMember implements GroupInstance {
     this.#consumer = consumer;
     const { incarnation } = this.process;
     const id = `${this.name}/${incarnation}`;
-    // A restarted static member keeps its epoch. Add a fraction, so that it counts as a newer
-    // owner.
+    // The checker orders a partition's owners by member epoch, but a static member keeps its epoch
+    // across restarts. So add a small fraction for each restart.
     const rank = this.#options.isStatic ? incarnation / 1000 : 0;
     const handle = async (record: TextRecord): Promise<void> => {
       const { ledger, workMs } = this.#options;
@@ -130,7 +131,8 @@ export class GroupMember implements GroupInstance {
       ledger.processed(numbered);
     };
     if (style === 'run') {
-      // Concurrency by key lets records overtake others, and a rebalance then repeats them.
+      // With concurrency by key, records finish out of order, so a rebalance can deliver finished
+      // ones again. Gentle runs allow no such duplicates.
       const by = this.#options.isGentle
         ? 'partition'
         : this.#prng.pick(['key', 'partition'] as const);

@@ -104,7 +104,7 @@ export class GroupWorkload {
           ({ partition, offset }) =>
             `partition ${partition}: ${this.ledger.doneBelow(partition)} of ${offset}`,
         );
-    // One member may have to process everything that was sent, one record after the other.
+    // Allow enough time for a single member to process all records sequentially.
     const workMs = this.sent * this.#options.workMs;
     await this.#world.until(
       'all records are processed',

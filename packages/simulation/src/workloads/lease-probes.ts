@@ -1,4 +1,4 @@
-/** Checks that a replaced leader without a controller soon stops serving (P9). */
+/** Checks that a replaced leader soon stops serving, even if it cannot reach a controller (invariant P9). */
 import { partitionName } from '@relevo/base/ids';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { check } from '../cluster/run.ts';

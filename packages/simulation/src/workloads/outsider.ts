@@ -18,7 +18,7 @@ import type { Rig } from './rig.ts';
 
 /** Average time between two forgeries. */
 const PAUSE_MS = 40;
-/** A stream that is still open after this time was accepted. */
+/** If a forged stream is still open after this time, the node has wrongly accepted it, and the run fails. */
 const ENDED_WITHIN_MS = 60_000;
 /** The highest term that a run may reach. Real elections stay far below it. */
 const TERMS_MAX = 10_000;
@@ -50,7 +50,7 @@ class Outsider {
   readonly #options: OutsiderOptions;
   readonly #prng: Prng;
   readonly #forgeries: Forgeries;
-  /** The messages of streams that nodes opened, by path. */
+  /** Streams between nodes that the intruder has captured for replay, each with its gRPC method and messages. */
   readonly #overheard: { readonly path: string; readonly bodies: Uint8Array[] }[] = [];
   readonly #attempts = new Set<Promise<void>>();
   #stopped = false;
@@ -186,7 +186,7 @@ class Outsider {
       });
       for (const body of bodies) stream.send(body);
       if (this.#isOpen) {
-        // Nobody rejects an outdated quorum message, so the stream may stay open.
+        // Nodes silently ignore a Raft message with an old term, so end the stream ourselves.
         void this.#rig.world.sleep(500).then(() => {
           stream.cancel(new RpcError('CANCELLED', 'the outsider is done'));
         });

@@ -1,8 +1,7 @@
 /**
- * A client in another language. It reads plain records with `Consume` through
- * any broker, from any position, and calls again when a call has ended. Each call is a separate
- * reader in the topic's history: its records must be as sent, without offset gaps. After the
- * faults, a call from the beginning must get everything.
+ * Simulates a client without the SDK, which reads with raw `Consume` calls at random brokers and
+ * offsets. Each call is checked as a separate consumer: it must get the records as sent, without
+ * gaps. After the faults, a call from the earliest offset must get all records.
  */
 import { Buffer } from 'node:buffer';
 import type { Offset } from '@relevo/base/ids';
@@ -17,7 +16,7 @@ import { idOf } from './workload.ts';
 const HELD_MS = 2_000;
 const PAUSE_MS = 200;
 const CALL_WITHIN_MS = 60_000;
-/** The limit on attempts to read a topic. A restarted broker may not know it yet, or retention may overtake a call. */
+/** How often to try to read a whole topic. An attempt can fail if retention deletes records while it reads. */
 const CALLS_MAX = 20;
 
 export interface PlainReaderOptions {

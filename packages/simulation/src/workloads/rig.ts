@@ -18,7 +18,7 @@ export interface Rig {
 interface Script {
   readonly world: World;
   readonly prng: Prng;
-  /** Resolves when all nodes serve. The client is closed after the script. */
+  /** Starts a cluster and connects a client, which is closed automatically when the scenario ends. */
   readonly start: (options?: CheckedOptions) => Promise<Rig>;
 }
 

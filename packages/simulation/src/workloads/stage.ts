@@ -1,4 +1,4 @@
-/** What the clients of the scenarios `transactions` and `queues` have in common. */
+/** Shared state and helpers for the simulated client processes of workloads such as `transactions` and `queues`. */
 import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo } from '@relevo/client';
@@ -19,7 +19,7 @@ export interface Stage {
   readonly brokers: readonly string[];
   /** `calm`: there was no fault yet. `ending`: the faults are over. */
   phase: 'calm' | 'faults' | 'ending';
-  /** Adds to the coverage table. */
+  /** Counts one occurrence of the situation `what`, for the coverage report. */
   readonly count: (what: string) => void;
 }
 
@@ -58,7 +58,7 @@ export function drawShortSettings(world: World): Record<string, string> {
   return { ...KAFKA_SETTINGS, ...Object.fromEntries(settings) };
 }
 
-/** Waits until nothing is `missing`. If it gives up, it also reports what `check` finds, which may be the cause. */
+/** Polls until `missing` returns nothing. After 40 s it throws, and adds the anomalies from `check` to the error. */
 export async function untilDone(
   { world }: Stage,
   lookMs: number,
@@ -81,7 +81,7 @@ export interface Actor<On extends Stage = Stage> {
   readonly prng: Prng;
 }
 
-/** Starts the next incarnation of a client. If `main` rejects, the run has failed. */
+/** Starts or restarts a client's simulated process with `main`. If that rejects, the run fails. */
 export function bootActor<On extends Stage>(
   { stage, name, prng }: Omit<Actor<On>, 'ports'>,
   main: (actor: Actor<On>) => Promise<void>,
@@ -101,7 +101,7 @@ export const connectSdk = ({ ports, stage: { brokers } }: Actor): Promise<Relevo
     { brokers, connectTimeoutMs: 600_000, waitForBrokers: true },
   );
 
-/** Each call makes a client with its own connections and versions. */
+/** Creates a Kafka client with its own connections and randomly chosen API versions. */
 export function connectKafka(
   { stage, ports, name, prng }: Actor,
   versions?: VersionLimits,

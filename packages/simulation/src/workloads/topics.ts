@@ -21,14 +21,14 @@ import type { LoadPlan, TopicPlan } from './topic-plan.ts';
 import { idOf, padded } from './workload.ts';
 
 const PARTITIONS_MAX = 5;
-/** The longest delivery timeout of Kafka producers, which never learn for certain that a topic is deleted. */
+/** A cap on Kafka producers' delivery timeout, because they retry sends to a deleted topic until it expires. */
 const KAFKA_DELIVERY_MAX_MS = 30_000;
 
 export interface Topic {
   readonly name: string;
   readonly topicId: string;
   readonly history: History;
-  /** The shortest retention that the topic has had. */
+  /** Whether the topic has ever had `retention.bytes`, and the lowest `retention.ms` that it has had. */
   readonly retained: { bytes: boolean; ms: number };
   partitions: number;
   /** True if retention may delete records of this topic. */
@@ -43,7 +43,7 @@ export interface TopicsOptions {
   readonly world: World;
   readonly client: Relevo;
   readonly plan: LoadPlan;
-  /** Clients of the Kafka protocol write and read too. They may follow only topics that are never deleted. */
+  /** Adds Kafka protocol clients. With `follows` they consume during the run; no topic may be deleted then. */
   readonly kafka:
     | { readonly producers: number; readonly follows?: boolean; readonly hasProxies?: boolean }
     | undefined;
@@ -58,7 +58,7 @@ export class Topics {
   readonly #live = new Map<string, Topic>();
   readonly #all: Topic[] = [];
   readonly deletedIds: Set<string> = new Set();
-  /** Undefined: nobody speaks the Kafka protocol. */
+  /** The Kafka protocol clients, or undefined if this run has none. */
   #kafka: KafkaClients | undefined;
   #made = 0;
   #sent = 0;
@@ -142,7 +142,7 @@ export class Topics {
     return this.#attempt('alter', client.admin.alterTopicConfig({ topic: topic.name, set }));
   }
 
-  /** A change may fail, because faults go on meanwhile. */
+  /** Awaits an admin call, and calls `done` if it succeeds. A failure is only noted, since faults can cause it. */
   async #attempt<Result>(
     what: string,
     call: Promise<Result>,
@@ -255,8 +255,8 @@ export class Topics {
   // -------------------------------------------------------------------------------- checking
 
   /**
-   * Reads all topics from the beginning and returns where each partition begins and ends.
-   * `readPlainly` reads a topic in another way and returns the reader's name in the history.
+   * Reads and checks all topics, and returns each partition's start and end offset. `readPlainly`
+   * adds a second read without the SDK, and returns the consumer name under which it was recorded.
    */
   async check(readPlainly?: (topic: Topic) => Promise<string>): Promise<Map<Topic, Extent[]>> {
     const extents = new Map<Topic, Extent[]>();
@@ -317,7 +317,7 @@ export class Topics {
       : [];
   }
 
-  /** Only records that were old enough may be deleted. Wall clocks can be off by their jumps. */
+  /** Checks that retention has deleted only records that were old enough, allowing for clock jumps. */
   #checkRetention(topic: Topic, extents: readonly Extent[]): void {
     if (topic.retained.bytes || topic.retained.ms < 86_400_000) return;
     const { world } = this.#options;
@@ -408,9 +408,7 @@ class Reader {
     }
   }
 
-  /**
-   * The client found damage before the broker did. It asks again until the broker has found it too.
-   */
+  /** Handles a corrupt batch from a damaged broker: waits, and then fetches it again. Rethrows other errors. */
   async #refused(error: unknown): Promise<void> {
     const isDamage = error instanceof RelevoError && error.code === 'CORRUPT_RECORDS';
     if (!isDamage || !this.#options.mayBeDamaged()) throw error;

@@ -1,6 +1,7 @@
 /**
- * Topics are created, used, deleted, restored and purged at random, and compared with a plain model. They compete for two
- * names, one group and one queue. Each change is repeated until its outcome is known.
+ * Tests undoing the deletion of topics. It creates, uses, deletes, restores and purges topics at
+ * random, and checks their records and offsets. The topics reuse two names, one consumer group and
+ * one queue, so that state that leaks from one topic to another is noticed.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ERRORS } from '@relevo/base/errors';
@@ -48,7 +49,7 @@ interface ModelTopic {
 
 class Progress {
   readonly seen = new Set<string>();
-  /** The values that were committed or accepted. */
+  /** The values of the records that the group has committed or the queue has accepted. They must not come again. */
   readonly done = new Set<string>();
 }
 
@@ -60,7 +61,7 @@ export class UndoWorkload {
   readonly #producer: Producer;
   readonly #topics = new Set<ModelTopic>();
   #producerId: number | undefined;
-  /** All idempotent batches get this same timestamp, so that one with a reused sequence looks like a retry. */
+  /** The one timestamp of all idempotent batches, so that a broker cannot use it to tell a new batch from a retry. */
   #timestampMs: number | undefined;
   #count = 0;
 
@@ -72,7 +73,7 @@ export class UndoWorkload {
     this.#producer = rig.client.producer();
   }
 
-  /** `mayFill`: a disk may fill, so the cluster may purge topics by itself. */
+  /** Starts the workload. Set `mayFill` if a disk may run full, which makes brokers purge deleted topics early. */
   static async start(rig: Rig, { mayFill }: { readonly mayFill: boolean }): Promise<UndoWorkload> {
     const workload = new UndoWorkload(rig, await rig.world.boot('undo-producer'), mayFill);
     await workload.step();
@@ -96,7 +97,7 @@ export class UndoWorkload {
     await this.#checkList();
   }
 
-  /** Restores and checks all that is left. */
+  /** Restores all topics that are still soft-deleted, and checks all topics. */
   async finish(): Promise<void> {
     for (const topic of this.#topics) {
       if (topic.isHidden) await this.#restore(topic, `undo-${this.#count++}`);
@@ -105,14 +106,15 @@ export class UndoWorkload {
     await this.#checkLogs();
   }
 
-  /** Applies the rules of transactions to the recorded logs, and to each replica. */
+  /** Runs the transaction checks on this workload's partitions and their replicas. */
   async #checkLogs(): Promise<void> {
     const { cluster } = this.#rig;
     const isOwn = (name: string): boolean => name.startsWith('undo-');
     await cluster.until(() => [...cluster.unhealthy(), ...cluster.unstable().filter(isOwn)]);
     const logs = [...cluster.logs()];
     const own = logs.filter(([name]) => isOwn(name));
-    // These checks take every batch with a producer id for transactional.
+    // Hide the producer ids of non-transactional batches, or `checkLogs` would see open
+    // transactions.
     const transactional = own.map(
       ([name, log]) =>
         [

@@ -21,7 +21,7 @@ export async function connectClient(
 export const padded = (id: string, length: number): string =>
   `${id} ${length} ${'x'.repeat(length)}`;
 
-/** The id in an intact value. Any other value is returned as text, which matches no send. */
+/** Extracts the id from a record's padded value. A damaged value yields a text that equals no sent id. */
 export function idOf(value: Buffer | null): string {
   if (value === null) return 'null';
   const head = value.subarray(0, 40).toString('latin1');

@@ -103,7 +103,7 @@ export class WrittenTopic {
       );
   }
 
-  /** The logs must end after the last acknowledged record, and all replicas must get the same bytes. */
+  /** Checks that each partition has as many records as were acknowledged, and waits until its replicas are equal. */
   async untilCopied(): Promise<void> {
     const { client, cluster } = this.#rig;
     for (const { partition, offset } of await client.admin.listOffsets({ topic: this.name })) {

@@ -8,7 +8,7 @@ import type { Prng } from './prng.ts';
 
 export const SECTOR_BYTES = 512;
 
-/** Bytes that grow by doubling. Beyond `size` the buffer is zero. */
+/** A growable byte array. Its unused capacity is always filled with zeros. */
 export class GrowingBytes {
   #buffer: Uint8Array = new Uint8Array(0);
   size = 0;
@@ -38,7 +38,7 @@ export class GrowingBytes {
     this.size = size;
   }
 
-  /** A view, valid until the next change. */
+  /** Returns a range of the bytes without copying. It is valid only until the next write or truncation. */
   view(start = 0, end: number = this.size): Uint8Array {
     return this.#buffer.subarray(start, Math.min(end, this.size));
   }
@@ -78,11 +78,11 @@ export type TreeNode = FileNode | DirectoryNode;
 interface NameEffect {
   readonly directory: DirectoryNode;
   readonly name: string;
-  /** Undefined: the name is removed. */
+  /** The file or directory that the entry now points to, or undefined if the entry is removed. */
   readonly node: TreeNode | undefined;
 }
 
-/** One atomic change of names. A rename across directories has an effect in each. */
+/** One atomic creation, removal or rename. `effects` lists the directory entries that it changes. */
 export interface NameChange {
   readonly sequence: number;
   readonly effects: readonly NameEffect[];
@@ -92,7 +92,7 @@ export interface NameChange {
 export type CrashMode = 'keepAll' | 'loseAll' | 'keepPrefix' | 'keepSome';
 
 export class DiskImage {
-  /** As on macOS and Windows: a name keeps its case, but is found in any. */
+  /** Whether file names are case-insensitive but case-preserving, as on macOS and Windows. */
   ignoresCase = false;
   #root: DirectoryNode = new DirectoryNode();
   #sequence = 0;
@@ -107,7 +107,7 @@ export class DiskImage {
     return this.#sequence;
   }
 
-  /** How `directory` spells `name`, if it has it. */
+  /** On a case-insensitive disk, returns the existing entry's spelling of `name`. Otherwise returns `name`. */
   spelling(directory: DirectoryNode, name: string): string {
     if (!this.ignoresCase || directory.visible.has(name)) return name;
     return [...directory.visible.keys()].find((each) => isRespelled(each, name)) ?? name;
@@ -162,8 +162,8 @@ export class DiskImage {
   }
 
   /**
-   * A power cut that keeps the unsynced name changes for which `keepName` returns true (called in
-   * the order of the changes), and all or none of the unsynced file contents.
+   * Simulates a power cut with a chosen outcome. `keepName(n)` decides whether the n-th unsynced
+   * creation, rename or removal survives, and `files` whether unsynced file contents do.
    */
   crashKeeping(keepName: (at: number) => boolean, files: 'keepAll' | 'loseAll', prng: Prng): void {
     for (const [at, change] of this.#pendingNames().entries()) settle(change, keepName(at));
@@ -186,9 +186,7 @@ export class DiskImage {
     return mode;
   }
 
-  /**
-   * What a power cut would leave of a node if it dropped everything unsynced. Undefined: nothing.
-   */
+  /** Looks up a path by following only synced directory entries. Undefined if it is not found that way. */
   durable(parts: readonly string[]): TreeNode | undefined {
     let node: TreeNode | undefined = this.#root;
     for (const part of parts)
@@ -227,7 +225,7 @@ export class DiskImage {
 const isRespelled = (one: string, other: string): boolean =>
   one !== other && one.toLowerCase() === other.toLowerCase();
 
-/** Returns removals of the names that differ from a new one only in case, so that no power cut leaves both. */
+/** Creating `Orders` on a case-insensitive disk must also remove any old entry `orders`. Returns such removals. */
 function otherSpellings({ directory, name, node }: NameEffect): NameEffect[] {
   if (node === undefined) return [];
   const pending = [...directory.pending].flatMap(({ effects }) => effects.map((each) => each.name));

@@ -18,7 +18,7 @@ import timersPromises from 'node:timers/promises';
 import workerThreads from 'node:worker_threads';
 import zlib from 'node:zlib';
 
-/** Simulated code bypassed its ports. */
+/** Thrown when simulated code uses the real clock, real randomness or real I/O. */
 export class HostGuardError extends Error {
   override readonly name = 'HostGuardError';
 
@@ -132,7 +132,7 @@ function replace(holder: Holder, key: string, by: unknown): void {
   });
 }
 
-/** Installs the stubs; `uninstallHostGuards` removes them. Calls nest. */
+/** Wraps the real clock, random and I/O functions, so that they throw in simulated code. Calls may be nested. */
 export function installHostGuards(): void {
   if (installs++ > 0) return;
   for (const { name, holder, keys } of TARGETS) {
@@ -155,7 +155,7 @@ export function uninstallHostGuards(): void {
   syncBuiltinESMExports();
 }
 
-/** Runs `batch` with the guards on. */
+/** Runs `batch`, during which any use of the real clock, randomness or I/O throws. */
 export function withoutHost<Result>(batch: () => Result): Result {
   inside++;
   try {

@@ -1,4 +1,4 @@
-/** Lets the tools watch any scenario. What they see is not in the trace hash, and does not change the run. */
+/** Hooks by which the transcript and the coverage report watch a run, without affecting it. */
 export interface Observer {
   /** A line for the transcript. */
   note(timeMs: number, kind: string, target: string, text: string): void;
@@ -10,7 +10,7 @@ let current: Observer | undefined;
 
 export const observer = (): Observer | undefined => current;
 
-/** A process runs one simulation at a time, so it has one observer. */
+/** Sets the global observer while `body` runs. One is enough, since simulations never run concurrently. */
 export async function withObserver<Result>(
   watching: Observer,
   body: () => Promise<Result>,

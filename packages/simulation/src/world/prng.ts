@@ -48,7 +48,7 @@ export class Prng implements Random {
     [this.#a, this.#b, this.#c, this.#d] = seedWords(this.seed);
   }
 
-  /** The stream of a subsystem. */
+  /** Derives an independent random generator from this one's seed and `name`. */
   split(name: string): Prng {
     return new Prng(`${this.seed}/${name}`, this.recorder);
   }

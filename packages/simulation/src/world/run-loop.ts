@@ -11,7 +11,7 @@ import type { Scheduler } from './scheduler.ts';
 const hostTurn: (run: () => void) => unknown = setImmediate;
 const hostNowMs: () => number = performance.now.bind(performance);
 
-/** How long events run before the host gets a turn. */
+/** The simulation yields to the real event loop after this much real time. */
 const BATCH_MS = 20;
 /** More events than this at one virtual time mean an endless loop. */
 export const EVENTS_PER_INSTANT_MAX = 1_000_000;

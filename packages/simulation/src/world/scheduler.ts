@@ -10,7 +10,7 @@ import type { Trace } from './trace.ts';
 /** One incarnation of a simulated process, which owns events. */
 export interface EventOwner {
   readonly name: string;
-  /** The simulated host it runs on. */
+  /** The name of the simulated host that this process runs on. */
   readonly host: string;
   alive: boolean;
   paused: boolean;
@@ -34,7 +34,7 @@ export interface ScheduledEvent {
 export interface EventFacts {
   readonly kind: string;
   readonly target: string;
-  /** Hashed into the trace: a length, or a hash of the content. */
+  /** A number that identifies the event's content, such as a length. It goes into the hash that checks determinism. */
   readonly detail?: number;
   readonly owner?: EventOwner | undefined;
 }

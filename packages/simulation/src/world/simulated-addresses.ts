@@ -1,18 +1,18 @@
 /**
- * IP addresses and DNS. A host keeps its first address, which is written as its name, unless
- * `changeAtRestarts` names it. Such a host acts like a container:
+ * Simulates IP addresses and DNS. By default a host's address is simply its name, and never changes.
+ * The hosts that are passed to `changeAtRestarts` act like containers instead:
  *
  *     has an address ──its process ends──▶ has none, and its name is unknown ──it boots──▶ has another
  *
- * An address without a host is silent. Each host caches what DNS says of each other name, also that
- * the name is unknown, and renews that once per TTL at a moment of its own.
+ * Packets to an unused address get no reply. Each host caches its DNS answers, including negative
+ * ones, and refreshes each of them once per TTL, at a different time than other hosts.
  */
 import { observer } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { Scheduler } from './scheduler.ts';
 
 export interface AddressChanges {
-  /** A cached answer of DNS is at most this old. */
+  /** The TTL of DNS: how long a host may keep using a cached answer. */
   readonly ttlMs: number;
   /** The chance that a restart changes the address. */
   readonly changeChance: number;
@@ -22,7 +22,7 @@ export interface AddressChanges {
 
 interface DnsRecord {
   readonly sinceMs: number;
-  /** Undefined: the name is unknown. */
+  /** The IP address that the host name resolves to, or undefined if DNS has no entry for it. */
   readonly ip: string | undefined;
 }
 
@@ -31,7 +31,7 @@ export class SimulatedAddresses {
   readonly #prng: Prng;
   /** The hosts whose addresses change, each with its records, newest first. */
   readonly #hosts: Map<string, AddressChanges & { readonly records: DnsRecord[] }> = new Map();
-  /** The host of each address that has changed hands. Undefined: the address is free. */
+  /** Maps each IP address that was released or newly assigned to its current host, or to undefined if it is free. */
   readonly #holders: Map<string, string | undefined> = new Map();
 
   constructor(scheduler: Scheduler, prng: Prng) {
@@ -76,7 +76,7 @@ export class SimulatedAddresses {
     this.#publish(name, undefined);
   }
 
-  /** Gives a host an address if it has none, and returns what kind it got. */
+  /** Assigns an IP address to a booting host that has none. Returns whether another host had it before. */
   booted(name: string): 'new' | 'reused' | undefined {
     const host = this.#hosts.get(name);
     if (host === undefined || this.of(name) !== undefined) return undefined;

@@ -28,7 +28,7 @@ export type Packet =
       readonly seenStarts?: string | undefined;
       /** Called with the name of the node that serves the call. Real gRPC sends that name in a response header. */
       readonly onNode?: (node: string | undefined) => void;
-      /** The request, if there is exactly one. */
+      /** The request message, for methods that take a single one. Undefined for streamed requests. */
       readonly body: Uint8Array | undefined;
     }
   | { readonly kind: 'message'; readonly stream: number; readonly body: Uint8Array }
@@ -59,14 +59,14 @@ function hashOf(packet: Packet): number {
 
 /** The owner of a connection end: the client's channel or the server's session. */
 export interface PacketHandler {
-  /** The calls that keep this connection open while its peer is silent. Only a gRPC server has them. */
+  /** On a gRPC server: tracks the calls that have asked to keep the connection open past its keepalive timeout. */
   readonly holds?: ConnectionHolds;
   onPacket(packet: Packet): void;
   /** Called once when the connection is lost. */
   onBroken(reason: string): void;
 }
 
-/** Extra delays for the connections that call one method, so that others overtake them. */
+/** Random extra delays on each connection that calls the gRPC method `path`, so that other traffic overtakes it. */
 interface Hiccups {
   readonly path: string;
   /** The probability that a packet gets the extra delay. */
@@ -80,7 +80,7 @@ export interface LinkProfile {
   readonly minMs: number;
   /** The mean of the exponentially distributed delay that is added to `minMs`. */
   readonly meanMs: number;
-  /** How often a packet is up to `tailMs` late, as after a loss and its retransmission. */
+  /** The probability that a packet is up to `tailMs` late, as if it were lost and retransmitted. */
   readonly tailChance: number;
   readonly tailMs: number;
   /** How often a packet finds its connection broken. */
@@ -97,7 +97,7 @@ export class Link {
   /** A fixed delay that is added to each packet's random delay, to simulate geographic distance. */
   distanceMs = 0;
   blocked = false;
-  /** Lanes with packets that wait for the link to open. */
+  /** The packet queues that are waiting for this link to be unblocked. */
   readonly stalled: Set<Lane> = new Set();
   readonly #prng: Prng;
 
@@ -199,7 +199,7 @@ export class Lane {
     this.#queue.length = 0;
   }
 
-  /** Reschedules the packets in flight after the receiver's host went down, so they reach its next process. */
+  /** Schedules the packets in flight again. Their delivery events were dropped when the receiving process died. */
   orphan(): void {
     this.#scheduled = false;
     this.#scheduleHead();
@@ -312,7 +312,7 @@ export class ConnectionEnd {
     this.#sayReset(reason);
   }
 
-  /** The process and its host are gone without telling the peer. `hasHost` says whether any host has the address. */
+  /** Kills this end without telling the peer, as in a power cut. `hasHost` tells whether its IP is in use later. */
   die(hasHost: () => boolean): void {
     if (this.state !== 'open') return;
     this.#hasHost = hasHost;

@@ -69,13 +69,13 @@ export class SimulatedDisk implements PortedDisk {
   readonly #prng: Prng;
   readonly #scheduler: Scheduler | undefined;
   latency: DiskLatency;
-  /** Whether writes off the event loop take as long as syncs, and hang with them. Otherwise they take no time. */
+  /** Whether asynchronous writes are delayed, and can hang, just as fsyncs do. If false, they take no time. */
   delaysWrites = false;
   capacityBytes: number;
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
   /** Listeners for each write. They get the path that the file was opened with, and must copy what they keep. */
   readonly writeListeners: Set<(path: string, bytes: Uint8Array) => void> = new Set();
-  /** The open files with buffered appends, which `writeListeners` have seen but which are not written yet. */
+  /** The open files whose latest appends are still buffered in the process. `writeListeners` already got those. */
   readonly tails: Set<DiskFile> = new Set();
   /** Called before each operation, with the error that it is going to fail with. */
   readonly operationListeners: Set<
@@ -204,7 +204,7 @@ export class SimulatedDisk implements PortedDisk {
     for (const face of [file.visible, file.durable]) face.truncate(Math.min(size, face.size));
   }
 
-  /** What programs see of a file. For checkers. */
+  /** Returns a copy of a file's current contents, including unsynced writes. */
   contents(path: string): Uint8Array {
     return this.file(path).visible.view().slice();
   }
@@ -286,7 +286,7 @@ export class SimulatedDisk implements PortedDisk {
     return 0;
   }
 
-  /** Counts a file that grows or shrinks. Throws FULL if there is no space. */
+  /** Updates the disk's used space for a file's new size. Throws FULL if it does not fit. */
   account(node: FileNode, path: string, newSize: number): void {
     const growth = newSize - node.visible.size;
     if (!node.linked) return;
@@ -296,7 +296,7 @@ export class SimulatedDisk implements PortedDisk {
     this.#usedBytes += growth;
   }
 
-  /** Frees the space of a removed name. */
+  /** Subtracts a deleted file or directory tree from the disk's used space. */
   unlink(node: TreeNode): void {
     if (node.kind === 'directory') {
       for (const child of node.visible.values()) this.unlink(child);
@@ -333,7 +333,7 @@ export class SimulatedDisk implements PortedDisk {
     if (scheduler === undefined) {
       return this.#hung?.test(path) === true
         ? new Promise((resolve) => {
-            // A dead process does not see the result.
+            // Run the operation when the disk stops hanging, unless its process has died by then.
             this.#waiting.push(() => {
               if (owner?.alive !== false) resolve(work());
             });

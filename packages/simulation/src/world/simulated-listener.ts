@@ -95,7 +95,7 @@ class ServerSession implements PacketHandler {
   readonly #peerAddress: string;
   readonly #streams: Map<number, SimulatedStream<unknown, unknown>> = new Map();
   readonly #origin: CallContext['origin'];
-  /** What has arrived for calls that are not admitted yet. */
+  /** By stream id, the packets that are buffered while their call's authorization is pending. */
   readonly #early = new Map<number, Packet[]>();
   /** The stream ids of calls that are not admitted yet, and of unary calls whose handlers are running. */
   readonly #calls: Set<number> = new Set();

@@ -15,7 +15,7 @@ import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-c
 
 /** A server disconnects a paused client after this many times `keepaliveMs`: a ping's interval plus timeout. */
 const PAUSED_KEEPALIVES = 1.5;
-/** How often a server rechecks a silent connection that its calls keep open past the keepalive timeout. */
+/** Some calls keep a connection open past its keepalive timeout. The server checks this often if they still do. */
 const HOLD_CHECK_MS = 500;
 
 export const DEFAULT_LINK: LinkProfile = {
@@ -37,13 +37,10 @@ export interface NetworkOptions {
   readonly bufferBytesMax?: number;
   /** The largest message. Default: as with gRPC. */
   readonly messageBytesMax?: number;
-  /** The timeout for connecting. `keepaliveMs` below is the timeout for an open connection that is silent. */
+  /** The timeout for opening a connection. Default: 5,000. */
   readonly connectTimeoutMs?: number;
   readonly keepaliveMs?: number;
-  /**
-   * Number of lanes. Streams in the same lane keep their order. 1 (default) acts like one TCP
-   * connection.
-   */
+  /** The number of packet queues per connection. With several, streams can overtake each other. Default: 1. */
   readonly lanes?: number;
   /** Called when a handler throws anything other than an RpcError or an ApiError. */
   readonly onBug?: (error: unknown) => void;
@@ -51,7 +48,7 @@ export interface NetworkOptions {
 
 /** Delays between the attempts to open a connection, as in TCP. */
 const SYN_RETRIES_MS = [1_000, 2_000, 4_000, 8_000];
-/** A channel that dials resolves the name this often, as in `runtime/src/grpc-connection.ts`. */
+/** While connecting, a channel repeats its DNS lookup at this interval, as the real transport does. */
 const REDIAL_MS = 250;
 /** DNS takes this long to say that a name is unknown. */
 const LOOKUP_MS = 1;
@@ -66,7 +63,7 @@ interface DialOptions {
   readonly timeoutMs: number;
   /** Whether to repeat the DNS lookup while connecting. New addresses are tried in parallel with earlier ones. */
   readonly resolvesAgain?: boolean;
-  /** Default: the address that the name has for the caller. */
+  /** The IP address to connect to. Default: the result of the caller's DNS lookup. */
   readonly ip?: string;
 }
 
@@ -344,7 +341,8 @@ export class SimulatedNetwork {
       scheduler.after(there.delayUs(), facts('syn'), () => {
         if (settled || !there.open || !back.open) return;
         scheduler.after(back.delayUs(), facts('syn-ack', from.owner), () => {
-          // The caller may have been frozen for a long time, so the listener is looked up only now.
+          // Look for the listener only now: it may have gone away while the connecting process was
+          // frozen.
           if (!back.open || addresses.holderOf(ip) !== holder) return;
           const listener = target.listeners.get(port);
           unanswered.delete(ip);

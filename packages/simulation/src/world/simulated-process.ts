@@ -37,7 +37,7 @@ export interface ProcessDeps {
 }
 
 export interface ClockSettings {
-  /** Monotonic milliseconds per virtual millisecond. 1.0001 gains 0.1 ms per second. */
+  /** The speed of this process's monotonic clock relative to simulated time. 1.0001 gains 0.1 ms per second. */
   rate: number;
   /** Wall clock minus the world's true time, in ms. Can be changed at any time. */
   wallOffsetMs: number;
@@ -55,7 +55,7 @@ export interface KillOptions {
 
 /** The wall-clock time at the world's time 0. */
 export const WALL_EPOCH_MS = 1_750_000_000_000;
-/** A timer can fire this much late. */
+/** Each timer fires late by a random time of up to this many microseconds. */
 const TIMER_SLACK_US = 500;
 
 /** A memory pool that overwrites each returned buffer, so that a use after release is noticed. */
@@ -204,7 +204,7 @@ export class SimulatedProcess {
       },
       hmacSha256,
       cryptography: simulatedCryptography(timers),
-      // Promises take no simulated time, so there is nothing to wait for.
+      // `afterPromises` can call back at once, because promise callbacks take no simulated time.
       threadBudget: new ThreadBudget({ clock, timers, afterPromises: (run) => run() }),
     };
   }

@@ -21,14 +21,14 @@ import type { SimulatedNetwork } from './simulated-network.ts';
 /** All packets of a connection belong to this stream. */
 const STREAM = 1;
 const PIECE_BYTES_MAX = 64 * 1024;
-/** The chances that sent bytes are split at a random position, and that received bytes wait to be merged. */
+/** The probability that a chunk of sent bytes is split at a random position, as TCP may do. */
 const CUT_CHANCE = 0.1;
 const WAIT_CHANCE = 0.2;
 const WAIT_MAX_MS = 1;
-/** How often a connection that is closed at once loses what is on the way. */
+/** The probability that destroying a socket also drops the bytes that are still in flight. */
 const LOSS_CHANCE = 0.3;
 
-/** What the sockets of a process have in common. */
+/** The network, host and process that a socket belongs to. */
 interface Place {
   readonly network: SimulatedNetwork;
   readonly host: NetworkHost;
@@ -185,7 +185,7 @@ class SimulatedSocket implements Socket, PacketHandler {
   // -------------------------------------------------------------------------------- Socket
 
   send(parts: readonly Uint8Array[], onSent?: () => void): boolean {
-    // A write is how a process that does not read learns that the connection has broken.
+    // As with real TCP, a write reveals a broken connection even if reading is paused.
     if (this.#isBroken) this.#finish();
     if (this.#hasEnded || this.#isEnding || parts.length === 0) {
       if (onSent !== undefined) this.#soon('sent', onSent);
@@ -264,7 +264,7 @@ class SimulatedSocket implements Socket, PacketHandler {
     }
   }
 
-  /** Takes bytes from the queue, from several parts if they are small. */
+  /** Removes the bytes for the next packet from the send queue. A packet can span several queued buffers. */
   #takePiece(): Uint8Array {
     const { prng } = this.#network;
     const most = Math.min(this.#queuedBytes, PIECE_BYTES_MAX);

@@ -28,7 +28,7 @@ export interface StoreRequest {
 
 /** What becomes of a request. Times count from the call. */
 export interface Outcome {
-  /** When the store applies the request; undefined: never. It can be after the answer only if that is an error. */
+  /** The delay until the request takes effect, or undefined if it never does. It may follow an error response. */
   readonly effectMs?: number;
   readonly answerMs: number;
   readonly error?: StoreErrorCode;
@@ -120,19 +120,20 @@ export class SimulatedStore {
     );
   }
 
-  /** Applies other faults to some requests, until the returned function is called. */
+  /** Applies these fault rates to the requests that `isHit` selects, until the returned function is called. */
   degrade(faults: StoreFaults, isHit: (request: StoreRequest) => boolean): () => void {
     return this.intercept((request) => (isHit(request) ? this.#drawOutcome(faults) : undefined));
   }
 
-  /** The store as the running process of this host sees it. */
+  /** Returns an `ObjectStore` client for the process that is running on this host. */
   port(host: string): ObjectStore {
     const owner = defined(this.#world.process(host).owner, 'the process has booted');
     return {
       location: STORE_LOCATION,
       put: async (key, parts) => {
         assert(KEY.test(key), 'a key has only the allowed characters', { key });
-        // The parts are read as late as possible, so a caller that reuses them too early is noticed.
+        // Copy the buffers as late as possible, to catch callers that reuse them before the call
+        // ends.
         let copy: Uint8Array | undefined;
         const bytes = (): Uint8Array => (copy ??= new Uint8Array(concatBytes(parts)));
         await this.#call(owner, 'put', key, () => this.objects.set(key, bytes())).finally(bytes);

@@ -31,9 +31,9 @@ export interface StreamOptions<In, Out> {
   readonly released: () => void;
   /** How the stream ends when a message cannot be decoded. */
   readonly undecodable: (error: unknown) => RpcError;
-  /** How the stream ends when its owner's `onMessage` throws. May itself throw if that is a bug. */
+  /** Converts an exception from `onMessage` to the error that ends the stream. It may rethrow unexpected ones. */
   readonly handlerFailed: (thrown: unknown) => RpcError;
-  /** True on the server, where its own `end` finishes the call. */
+  /** True on the server's side, where `end()` finishes the whole call. A client's `end()` only stops sending. */
   readonly endFinishes: boolean;
 }
 
@@ -205,7 +205,8 @@ export class SimulatedStream<In, Out> implements MessageStream<Out> {
     if (arrival === undefined) return;
     if (arrival.kind === 'message') return this.#deliverMessage(arrival.body);
     if (this.#options.endFinishes) {
-      // The client has sent everything, but the response may still be on its way.
+      // The client has finished sending. The call stays open until the server has ended its
+      // response.
       this.#peerEnded = true;
       if (this.events?.onHalfClose !== undefined) return this.events.onHalfClose();
       this.#lastSeen = true;

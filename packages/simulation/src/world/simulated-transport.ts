@@ -26,7 +26,7 @@ import type { DialResult, SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
 import { fromWire } from './wire-error.ts';
 
-/** While a new call gets no reaction, a channel checks this often whether the peer has moved. */
+/** While a call is unanswered, the channel checks this often whether the peer has a new IP address. */
 const SILENCE_MS = 500;
 
 /** The transport of one process on `host`, while `owner` lives. */
@@ -284,7 +284,8 @@ class SimulatedChannel implements Channel, PacketHandler {
     };
     if (this.#authorize === undefined) this.#send(entry);
     else {
-      // Authorize in a later microtask, because a login opens a stream of its own.
+      // Get the credentials in a microtask: logging in opens a stream, which would re-enter this
+      // code.
       Promise.resolve(path)
         .then(this.#authorize)
         .then(

@@ -48,7 +48,7 @@ export interface WorldOptions {
   readonly wallOffsetMaxMs?: number;
   /** Virtual time after which a run fails. Default: one hour. */
   readonly limitMs?: number;
-  /** Lines below this level are dropped. Default: `info`. */
+  /** The lowest log level that the simulated processes output. Default: `info`. */
   readonly logLevel?: LogLevel;
   readonly onLog?: ((line: LogLine) => void) | undefined;
 }
@@ -115,7 +115,7 @@ export class World {
   };
   /** How often each fault was injected and each state was reached. */
   readonly coverage: Record<string, number> = {};
-  /** Readers name one of these racks, and so may read from followers. */
+  /** The racks from which each consumer picks its `client.rack`, so that it may fetch from followers. */
   readerRacks: readonly string[] = [];
   /** The round-trip time between distant nodes. `overDistance` lengthens timeouts in proportion to it. */
   roundTripMs = 0;
@@ -137,7 +137,7 @@ export class World {
     });
   }
 
-  /** Returns the option `rack` for a new reader. Without `readerRacks`, it draws no random number. */
+  /** Picks a random `rack` option for a new consumer. The result is empty if `readerRacks` is. */
   drawRack(): { readonly rack?: string } {
     return this.readerRacks.length === 0 ? {} : { rack: this.prng.pick(this.readerRacks) };
   }

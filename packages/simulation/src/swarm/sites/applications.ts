@@ -187,7 +187,7 @@ async function runGroup(app: App): Promise<void> {
   }
 }
 
-/** Some jobs take long or fail, so that the finished ones have gaps between them. */
+/** Runs a queue worker. It delays or releases some jobs, so that jobs finish out of offset order. */
 async function runQueue(app: App): Promise<void> {
   const { client, prng, stage } = app;
   for await (const job of client.queue({ group: 'queue', topics: [ORDERS], concurrency: 8 })) {

@@ -1,4 +1,4 @@
-/** Extends a plan to two mirrored clusters: adds switchovers and failovers, and times each fault within one. */
+/** Extends a random test plan to two mirrored clusters: adds switchovers and failovers, with faults during them. */
 import type { Prng } from '../../world/prng.ts';
 import { APPLICATIONS, categoryOf } from '../swarm-plan.ts';
 import type { Round, RoundPhase, SiteLoss, Step, StepKind, SwarmPlan } from '../swarm-plan.ts';
@@ -20,7 +20,7 @@ const PHASES_OF = {
 } as const;
 const LINK_FAULTS: readonly StepKind[] = ['partition', 'oneWay', 'isolate', 'brokenConnections'];
 
-/** Slower archive settings: two-site runs last ten times as long, and each change makes the checker read the bucket. */
+/** Fewer backups and uploads for runs with two clusters. Those runs are long, and checking each upload is slow. */
 const SLOWER_ARCHIVE = {
   'backup.interval.ms': '3000',
   'archive.gc.interval.ms': '4000',
@@ -93,7 +93,8 @@ function drawLosses(prng: Prng, rounds: readonly Round[]): SiteLoss[] {
     ...draw(0, 'create', 0.1),
     ...rounds.flatMap(({ kind }, round) => [
       ...draw(round, kind === 'switch' ? kind : 'failover', 0.2),
-      // Interrupt more rejoins after a planned switch: the old site must then be fit to fail back.
+      // Mostly interrupt the rejoin after a planned switch, to test failing back to the old
+      // cluster.
       ...draw(round, 'rejoin', kind === 'switch' ? 0.6 : 0.2),
     ]),
   ];

@@ -1,7 +1,7 @@
 /**
- * The model of the topic LEDGER, which clients write at either site. A booking's records must be
- * all present or all absent. An acknowledged booking must be in the topic, or among the records
- * that a failover or rejoin has truncated and saved.
+ * Tracks the "bookings" that clients write to the topic LEDGER in either cluster. A booking is a
+ * set of records that must be all present or all absent. Once acknowledged, it must stay in the
+ * topic, or be among the records that a failover has truncated and saved in a `stranded.*` topic.
  */
 
 interface Row {
@@ -15,7 +15,7 @@ export interface Booking {
 }
 
 export class LedgerModel {
-  /** The keys that the reader at each site has got. */
+  /** The record keys that each cluster's consumer has received, by the consumer's name. */
   readonly seen: Map<string, Set<string>> = new Map();
   readonly #bookings: Booking[] = [];
 

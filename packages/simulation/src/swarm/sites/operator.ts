@@ -112,7 +112,7 @@ export class Operator {
     if (kind === 'switch' && hasSource) await this.#switch();
     else {
       const moment = await this.#failOver();
-      // Skip the check if a planned switch had copied everything before the old site died.
+      // Require a consistent failover point, unless a planned switch had already copied everything.
       if (kind !== 'switch' || this.#copyOfOrders()?.cut?.savedTopic) {
         check(
           moment?.isExact === true,
@@ -123,15 +123,15 @@ export class Operator {
     }
     let handover: Handover = { kind, stranded: [] };
     if (kind === 'drill') await this.#check(this.#standby, timeMs);
-    // The applications go on at the old site for a while.
+    // Let the applications keep using the old cluster for a while, and only then move them.
     else handover = await this.#world.sleep(loadMs / 10).then(() => this.#moveApplications(timeMs));
     await outage?.end();
     return handover;
   }
 
   /**
-   * Fails back to the old site after the new one has died during the old one's rejoin, but only if
-   * a consistent failover point is guaranteed. Returns the latest change of sites.
+   * Handles the new active cluster dying while the old one is becoming its mirror. Fails back to
+   * the old one if its data is sure to be consistent. Otherwise it returns `last` unchanged.
    */
   async #fallBack({ isLate }: Round, last: Handover): Promise<Handover> {
     const site = this.#standby;
@@ -153,7 +153,7 @@ export class Operator {
     return this.#moveApplications(reached?.timeMs ?? -Infinity);
   }
 
-  /** The standby must have all work that was acknowledged before `timeMs`, which is Infinity after a switch. */
+  /** Moves the applications to the standby cluster, which must have everything acknowledged before `timeMs`. */
   async #moveApplications(timeMs: number): Promise<Handover> {
     this.#stage = undefined;
     await this.#killApplications();
@@ -172,7 +172,7 @@ export class Operator {
     return loss && interrupt(loss, { source: this.#active, copy: this.#standby }, command);
   }
 
-  /** Sets all wall clocks forward, because idle minutes would cost more than the rest of a run. */
+  /** Lets `ms` pass by setting all wall clocks forward. Simulating minutes of idle time would be too slow. */
   #skipTime(ms: number): void {
     this.#world.note('phase', 'scenario', `${ms} ms pass`);
     const hosts = [this.#active, this.#standby].flatMap((site) => [

@@ -1,6 +1,6 @@
 /**
- * The residents are clients that nobody restarts or redirects. They stay at their site while it dies, rejoins and takes
- * over again, and keep each producer and consumer until the SDK says that it has ended.
+ * "Residents" are clients that stay with one of two mirrored clusters while it fails, becomes the
+ * standby and takes over again. They replace a producer or consumer only after a fatal error.
  */
 import { RelevoError } from '@relevo/client';
 import { connectSdk, pause } from '../../workloads/stage.ts';
@@ -13,7 +13,7 @@ import { LEDGER } from './site-model.ts';
 const TRANSACTION_TIMEOUT_MS = 900_000;
 const LOOK_MS = 100;
 
-/** `isActive` tells whether the other applications use this site. */
+/** Runs the clients that never leave their cluster. `isActive` is false while that cluster is the standby. */
 export async function runResidents(
   actor: Actor<SiteStage>,
   isActive: () => boolean,
@@ -33,7 +33,7 @@ async function until(app: App, holds: () => boolean): Promise<void> {
   while (!holds()) await pause(app, LOOK_MS);
 }
 
-/** Sends a booking and notes its outcome. Rejects only if the producer is of no more use. */
+/** Sends one ledger record for each of `parts`, and notes the outcome. Rejects if the producer is fenced. */
 async function book(
   app: App,
   parts: readonly string[],
@@ -63,7 +63,7 @@ async function deposit(app: App): Promise<void> {
     );
 }
 
-/** Runs slow transactions. Most pause while their site is the standby, and go on when it is active again. */
+/** Runs slow transactions. Most stay open while their cluster is the standby, and continue once it is active. */
 async function transfer(app: App, isActive: () => boolean): Promise<void> {
   const { client, stage, prng } = app;
   const producer = client.producer({

@@ -79,7 +79,7 @@ export async function checkSchemas(
   await Promise.all(checks);
 }
 
-/** The partitions of the applications, with their leaders' offsets. */
+/** Lists the test applications' partitions, each with its last stable offset and log end offset. */
 export const logsOf = (
   cluster: CheckedCluster,
 ): { topic: string; partition: number; stable: number; end: number }[] =>
@@ -103,8 +103,8 @@ export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void
     const isFirst = topics.some(({ phase }) => phase === 'rejoining');
     for (const { sourceTopicId: topicId, name, moment, cut } of topics) {
       if (moment?.isReached !== true) continue;
-      // Skip the new site's `stranded.*` topics: a rejoining site's first failover point describes
-      // its own old data, which does not include them.
+      // A cluster that is just becoming the mirror has only its own old data. So skip the
+      // `stranded.*` topics, in which the other cluster has saved truncated records.
       if (isFirst && cut === undefined && name.startsWith('stranded.')) continue;
       for (const [partition, end] of moment.ends.entries()) {
         for (const { batch, atMs } of source.monitor.partitions.commits({ topicId, partition })) {

@@ -1,4 +1,4 @@
-/** Starts the faults of one round when their phases begin. */
+/** Injects the faults that are planned for each phase of a switchover or failover between two clusters. */
 import type { Moments } from '../steps/moments.ts';
 import { runStep } from '../steps/run-steps.ts';
 import type { Swarm } from '../steps/step-context.ts';

@@ -1,17 +1,17 @@
 /**
- * What the applications have done, and what a site must therefore hold. It knows nothing of logs, markers or mirrors.
- * The key of a record is the id of its write, which is never used again; only TABLE has other keys.
+ * Tracks the applications' writes, to check which records each of two mirrored clusters must have.
+ * Each write has a unique id, which is its record key in all topics except the compacted TABLE.
  */
 import { LedgerModel } from './ledger-model.ts';
 
-/** The topic that every write goes to. The pipeline, the group and the queue read it. */
+/** The main topic of the test applications. Each of their writes puts a record here. */
 export const ORDERS = 'orders';
 /** Every transaction also writes to this topic. Its single partition shows the order of the transactions. */
 export const PAYMENTS = 'payments';
 export const TABLE = 'table';
 /** The pipeline copies ORDERS to this topic. */
 export const INVOICES = 'invoices';
-/** The topic of the clients in `residents.ts`. It is separate, so that their long transactions block no others. */
+/** The topic of the clients that never change clusters. Their long transactions would block other topics' readers. */
 export const LEDGER = 'ledger';
 /** The `delete.retention.ms` of TABLE. */
 export const TOMBSTONES_MS = 600_000;
@@ -34,11 +34,11 @@ export interface Write {
 
 export type Reader = 'group' | 'queue';
 
-/** One kind of acknowledgement: of writes, of a group's commits, or of the results of jobs. */
+/** Tracks the record ids that were acknowledged in one way: as written, as consumed, or as a finished job. */
 class Acknowledgements {
-  /** The ids that the active site has inherited at a switch or failover. */
+  /** The record ids that were acknowledged before the last change of clusters, and must have survived it. */
   readonly kept: Set<string> = new Set();
-  /** The ids that the present site has acknowledged itself, with their wall times. */
+  /** The record ids that the active cluster has acknowledged since it took over, each with its wall-clock time. */
   readonly recent: Map<string, number> = new Map();
 
   before(timeMs: number): string[] {
@@ -54,7 +54,7 @@ class Acknowledgements {
 export class SiteModel {
   readonly ledger: LedgerModel = new LedgerModel();
   readonly writes: Map<string, Write> = new Map();
-  /** The writes that were aborted, or left behind by a failover. */
+  /** The ids of writes that must not be visible: they were aborted, or not yet mirrored at a failover. */
   readonly gone: Set<string> = new Set();
   readonly seen: Readonly<Record<Reader, Set<string>>> = { group: new Set(), queue: new Set() };
   readonly acknowledged: Readonly<Record<Reader | 'write', Acknowledgements>> = {
@@ -86,7 +86,7 @@ export class SiteModel {
     if (found !== expected) yield `wrong-table: it has ${found} in place of ${expected}`;
   }
 
-  /** The applications move to a site with these contents. Returns the acknowledged writes that stay behind. */
+  /** Notes that a cluster with these records has taken over. Returns the acknowledged writes that it lacks. */
   handOver(contents: Contents, timeMs: number): string[] {
     const { kept, recent } = this.acknowledged.write;
     const orders = new Set(keysOf(contents, ORDERS));
@@ -96,7 +96,7 @@ export class SiteModel {
     return stranded;
   }
 
-  /** Checks that `rows` has each key that TABLE had at the last change of sites, unless a client has deleted it. */
+  /** Checks that `rows` has all undeleted keys that the compacted topic had when the clusters last changed roles. */
   *checkKeys(rows: readonly Row[]): Generator<string> {
     const keys = new Set(
       [...this.acknowledged.write.kept].flatMap((id) => this.writes.get(id)?.entry?.key ?? []),
@@ -107,7 +107,10 @@ export class SiteModel {
       yield `emptied: the old site had ${key}, which is now neither in its table nor saved`;
   }
 
-  /** `saved` has the records that the old site has saved at its rejoin, by their original topic. */
+  /**
+   * Checks that the acknowledged writes lost in a failover (`stranded`) are among those the old
+   * cluster has `saved`.
+   */
   *checkSaved(stranded: readonly string[], saved: Contents): Generator<string> {
     for (const topic of [ORDERS, PAYMENTS]) {
       const ids = keysOf(saved, topic);
@@ -124,7 +127,7 @@ export class SiteModel {
 export const keysOf = (contents: Contents, topic: string): string[] =>
   contents.get(topic)?.map(({ key }) => key) ?? [];
 
-/** Compares a copy with its source, which was read later and may have more records. Each site compacts TABLE by itself. */
+/** Checks that each mirrored partition is a prefix of its source. The compacted topic is not compared. */
 export function* compareSites(copy: Contents, source: Contents): Generator<string> {
   for (const topic of [ORDERS, PAYMENTS, INVOICES, LEDGER]) {
     const rows = copy.get(topic) ?? [];

@@ -23,14 +23,15 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
       cluster.damage.add(id);
       cluster.absent.add(id);
       cluster.dead.add(id);
-      // Sometimes cut all power too, so that replicas with torn logs wait for the dead broker.
+      // Sometimes cut all power too. Replicas that may have lost data then wait for the dead
+      // broker.
       const others = prng.chance(0.5) ? PROCESS_ACTIONS.powerCutAll(context) : undefined;
       await Promise.all([cluster.process(id).kill({ unsynced: 'lose', silent }), others]);
       noteRequests(context, id);
     }),
 };
 
-/** Replaces a broker with the spare node. That may last until the run ends, so no later step changes the members. */
+/** Replaces a broker with the spare node. That can take the whole run, so it blocks later membership changes. */
 async function decommission(
   context: StepContext,
   destroy?: (id: number) => Promise<void>,
@@ -39,7 +40,7 @@ async function decommission(
   for (let left = ATTEMPTS; left > 0 && claimed.has('members'); left--)
     await world.sleep(2 * LOOK_MS);
   if (claimed.has('members') || id >= plan.brokers) return 'skipped';
-  // Another node may have been damaged during the wait.
+  // Skip if destroying this broker would exceed the run's limit of damaged nodes.
   if (destroy && cluster.damage.target(id, plan.damagedMax) !== id) return 'skipped';
   claimed.add('members');
   await destroy?.(id);
@@ -51,14 +52,14 @@ async function decommission(
     if ((await begin(context)) !== 'skipped') return added;
     await Promise.all([added, world.sleep(LOOK_MS)]);
   }
-  // Revive the broker if it can never be decommissioned. Otherwise `watchDecommissions` retries.
+  // All attempts have failed. If later ones cannot succeed either, bring the broker back to life.
   const isHopeless =
     cluster.outdated.size > 0 || (cluster.voters.includes(id) && cluster.voters.length < 3);
   if (isHopeless) cluster.revive(id);
   return 'skipped';
 }
 
-/** Adds the spare node. Upgrade runs restart it first, because it gets the controller role only afterwards. */
+/** Adds the spare node as a broker. In upgrade runs it is restarted first, to pick up its controller role. */
 async function addSpare(context: StepContext): Promise<void> {
   const { cluster, plan } = context;
   if (plan.steps.some(({ kind }) => kind === 'rollingUpgrade')) {
@@ -68,7 +69,7 @@ async function addSpare(context: StepContext): Promise<void> {
   await addBroker(context);
 }
 
-/** Adds dead broker `id` to `cluster.requested` when a leader logs that it waits for an absent replica. */
+/** Marks dead broker `id` as awaited, once a partition logs that it is waiting for an absent eligible leader. */
 function noteRequests({ world, cluster }: Swarm, id: number): void {
   world.logListeners.add(({ event }) => {
     if (event.endsWith('an eligible leader is away') && cluster.image.brokers.has(brokerId(id)))

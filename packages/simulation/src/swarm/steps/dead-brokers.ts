@@ -12,11 +12,11 @@ import { CALL, mayFail } from './operations.ts';
 import type { Swarm } from './step-context.ts';
 
 const LOOK_MS = 250;
-/** A partition that has no leader for so long after the faults waits for the dead broker. */
+/** If a partition has had no leader for this long, it is assumed to be waiting for the dead broker. */
 const STUCK_MS = 5_000;
 const UNCLEAN = 'unclean.leader.election.enable';
 
-/** Drives decommissions until the returned function is called. `endFaults` resolves when no more faults can come. */
+/** Acts as an operator who gets stuck decommissions to finish, until the returned function is called. */
 export function watchDecommissions(
   swarm: Swarm,
   endFaults: () => Promise<unknown>,

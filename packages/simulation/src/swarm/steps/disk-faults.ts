@@ -91,7 +91,7 @@ function injury(kind: FileInjury): Action {
   });
 }
 
-/** Makes a fault in which a disk returns errors for a while. The node is restarted when it works again. */
+/** Makes a fault in which a disk returns errors for a while. Afterwards, the node is killed and restarted. */
 function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): Action {
   return damage(async (context) => {
     const { disk } = context.cluster.replica(context.id);
@@ -112,7 +112,7 @@ async function whileFailing({ world, cluster, id, wait }: StepContext): Promise<
   cluster.failingUntilMs.set(id, world.nowMs + EXIT_MS);
 }
 
-/** All nodes lose power. The first replicas of one partition lose the end of their log, and tend to start first. */
+/** Cuts the power of all nodes, and removes the tail of one partition's log on its preferred replicas. */
 async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
   const { world, cluster, plan, topics, prng } = context;
   if (topics.live.length === 0) return 'skipped';
@@ -147,7 +147,10 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
   await Promise.all(cluster.members.map(restart));
 }
 
-/** Replaces a disk with an older copy. It restarts the broker first: only a later registration reveals the copy. */
+/**
+ * Copies a broker's disk, restarts the broker, and then puts the copy back. The restart is needed
+ * because the cluster recognises an outdated disk only by its lower count of starts.
+ */
 async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void> {
   const { world, cluster, plan, id } = context;
   const { disk } = cluster.replica(id);

@@ -19,7 +19,7 @@ const LINES = new Map<string, readonly [Trigger, string]>([
 ]);
 const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
   ['truncation', 'truncate', /\.log$/],
-  // This matches a node's own metadata snapshots, and those that it receives from the leader.
+  // A metadata snapshot is written, whether the node has made it or received it from the leader.
   ['snapshot', 'write', /\/quorum\/.*\.checkpoint/],
   ['swap', 'rename', /\.compacted|\.repaired/],
   ['logDeletion', 'rename', /-\d+$/],

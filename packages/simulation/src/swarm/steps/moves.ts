@@ -11,7 +11,7 @@ import { CALL, mayFail } from './operations.ts';
 import { crash } from './process-faults.ts';
 import type { Action, StepContext, Swarm } from './step-context.ts';
 
-/** Rate limits for moves, in bytes per second, or 0 for none. Most keep a move running until they are lifted. */
+/** The throttles for reassignments in bytes per second; 0 is none. The low ones keep a reassignment from finishing. */
 const LIMITS = [0, 200, 200, 20_000];
 const FACTOR_MAX = 5;
 const LIFT_EVERY_MS = 250;
@@ -30,7 +30,7 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
     return start(context, drawTargets(context, partitions));
   }),
 
-  // The cancelled move may be started again, so that a broker gets back a replica it has just lost.
+  // Starts a reassignment and cancels it. Half of the time, the same one is then started again.
   cancelMove: mayFail(async (context) => {
     const { world, client, prng } = context;
     const targets = drawTargets(context, drawPartitions(context));
@@ -42,7 +42,7 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
     return prng.chance(0.5) ? start(context, targets) : undefined;
   }),
 
-  // The broker loses its replicas, and may get them back. If it is down meanwhile, it misses both moves.
+  // Moves all replicas off a broker, and sometimes back again.
   emptyBroker: async (context) => {
     const { id, prng } = context;
     const before = placed(context).filter(({ replicas }) => replicas.includes(id));
@@ -68,7 +68,7 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
   }),
 };
 
-/** Removes the throttles of reassignments, which may never finish otherwise. The returned function stops that. */
+/** Keeps removing the throttles of reassignments so that they can finish, until the returned function is called. */
 export function liftLimits(swarm: Swarm): () => Promise<void> {
   const { cluster, world } = swarm;
   const limited = (): Placed[] =>
@@ -147,7 +147,7 @@ function drawFactor(context: StepContext): number {
   return context.prng.integer(Math.min(most, copiesMinOf(context.plan)), most);
 }
 
-/** The lowest replication factor. Disk damage needs a second copy; so do the checkers of transactions and queues. */
+/** The lowest replication factor that a reassignment may set: 2 in runs with disk damage, transactions or queues. */
 const copiesMinOf = ({ steps, workloads }: SwarmPlan): number =>
   steps.some(({ kind }) => isDamage(kind)) ||
   workloads.some((name) => name === 'transactions' || name === 'queues')

@@ -8,7 +8,7 @@ import type { Action, StepContext } from './step-context.ts';
 
 /** TCP sends a lost packet again within this time. */
 const RETRANSMISSION_MS = 200;
-/** A stall of the metadata lasts this much longer than its step. */
+/** The fault `stalledMetadata` lasts for its planned duration plus this time. */
 const STALL_MS = 1_500;
 
 export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
@@ -72,7 +72,7 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
   },
 };
 
-/** The other nodes, with or without the clients. */
+/** The hosts to cut node `id` off from: all other nodes, and half of the time the clients too. */
 export function othersOf({ world, cluster, id, prng }: StepContext): string[] {
   const hosts = prng.chance(0.5) ? cluster.hosts : world.processes.map(({ name }) => name);
   return hosts.filter((host) => host !== cluster.hostOf(id));

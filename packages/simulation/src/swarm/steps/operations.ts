@@ -89,7 +89,7 @@ async function removeBroker(context: StepContext): Promise<'skipped' | void> {
   return absent.has(spare) ? undefined : 'skipped';
 }
 
-/** Restarts the nodes one by one. `change` takes effect at the next start of a node. */
+/** Does a rolling restart. `change` is called for each node just before it is restarted. */
 export async function roll(
   context: StepContext,
   change: (id: number) => unknown,

@@ -54,7 +54,8 @@ async function uncleanElection(context: StepContext): Promise<'skipped' | void> 
   const state = (): PartitionImage | undefined => cluster.partitions(LOSSY_TOPIC)[0];
   const { leader = -1, replicas = [] } = state() ?? {};
   if (leader < 0) return 'skipped';
-  // Other faults may prevent what the step waits for.
+  // Wait for a condition, but go on after a timeout: concurrent faults may keep it from coming
+  // true.
   const hopeFor = (holds: () => boolean): Promise<void> =>
     world
       .until('', holds, ELECTION_MS)

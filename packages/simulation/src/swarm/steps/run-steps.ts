@@ -1,4 +1,4 @@
-/** Carries out the steps of a plan. */
+/** Runs the faults and admin operations of a random test plan. */
 import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import { categoryOf, isDamage, isDecommission } from '../swarm-plan.ts';
@@ -52,7 +52,8 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
     ? watchDecommissions(swarm, endFaults)
     : undefined;
-  // Allow one DNS TTL more per triggered fault: each may still restart a node at a new address.
+  // Pending faults may still restart nodes at new IP addresses, so wait one DNS TTL longer for
+  // each.
   await cluster.untilWhole(WITHIN_MS + aimed.length * (plan.addresses?.ttlMs ?? 0));
   await endFaults();
   await cluster.untilWhole();
@@ -89,12 +90,12 @@ function nodeOf({ plan, cluster: { monitor } }: Swarm, { node }: Step, prng: Prn
     : monitor.quorum.latest.leader;
 }
 
-/** Ends the long one-way network cut, if any, once the quorum has kept a stable leader despite it. */
+/** Waits until the quorum has a stable leader despite the fault `permanentOneWay`, and then ends that fault. */
 async function outlastCut({ world, cluster, cuts }: Swarm): Promise<void> {
   if (cuts.endPermanent === undefined) return;
   const { damage, monitor } = cluster;
   let since = { term: 0, ms: world.nowMs };
-  // With a damaged voter, the cut may leave no majority.
+  // Wait for a stable leader, unless a voter is damaged: then there may be no working majority.
   await cluster.until(() => {
     const { term, leader } = monitor.quorum.latest;
     const { voters } = monitor.quorum;

@@ -1,4 +1,4 @@
-/** What faults, admin operations and workloads can use. */
+/** The context that the faults, admin operations and workloads of a random run are given. */
 import type { Rig } from '../../workloads/rig.ts';
 import type { Topics } from '../../workloads/topics.ts';
 import type { Prng } from '../../world/prng.ts';
@@ -28,7 +28,7 @@ export interface StepContext extends Swarm {
 /** Resolves when the step is over. `skipped`: it was not possible at this moment. */
 export type Action = (context: StepContext) => Promise<'skipped' | void>;
 
-/** Skips the action while another step changes the same thing, of the same node or of the cluster. */
+/** Wraps a fault so that it locks the resource `what` while it runs. If that is already locked, it is skipped. */
 export const exclusive =
   (what: string, scope: 'node' | 'cluster', action: Action): Action =>
   async (context) => {

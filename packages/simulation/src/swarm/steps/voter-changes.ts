@@ -10,7 +10,7 @@ const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
 /** How long the run waits for a new voter. Retries then go on in the background, as a network cut may block it. */
 const ADD_WITHIN_MS = 60_000;
-/** Errors of `addVoter` that count as success. Older versions refuse it, and take voters from their settings. */
+/** Harmless errors of `addVoter`: the node votes already, or an older cluster takes its voters from its settings. */
 const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
@@ -20,7 +20,7 @@ export const VOTER_ACTIONS: Readonly<Record<VoterChange, Action>> = {
   removeVoter: exclusive('members', 'cluster', removeVoter),
 };
 
-/** A broker or a new node becomes a voter. Nodes restart in any order, so it may lead before all know it. */
+/** Adds a voter through a rolling restart in random order, so that it may be elected before all nodes know it. */
 async function addVoter(context: StepContext): Promise<'skipped' | void> {
   const { cluster, plan, prng } = context;
   const ids = Array.from({ length: plan.nodes }, (_, id) => id);
@@ -44,7 +44,7 @@ const giveVote = (context: StepContext, id: number): Promise<void> =>
 async function addUntilConfirmed(context: StepContext, id: number): Promise<void> {
   const { client, cluster, world } = context;
   const add = mayFail(async () => {
-    // Call even if the node votes: until this is answered, a timed-out removal may still apply.
+    // Call this even if the node is a voter: an earlier, timed-out removal could still take effect.
     await client.admin.addVoter(id, CALL).catch((error: unknown) => {
       if (!(error instanceof RelevoError) || !NOTHING_TO_ADD.includes(error.code)) throw error;
     });
@@ -57,7 +57,7 @@ async function addUntilConfirmed(context: StepContext, id: number): Promise<void
     await world.sleep(PAUSE_MS);
 }
 
-/** Adds a voter first if too few would remain. If the removal fails, the node becomes a voter again. */
+/** Removes a voter, after adding another if too few would remain. A failed removal is rolled back. */
 async function removeVoter(context: StepContext): Promise<'skipped' | void> {
   const { cluster, plan, client, prng } = context;
   if (cluster.voters.length <= VOTERS_MIN) await addVoter(context);

@@ -53,7 +53,7 @@ export async function checkPartition(
   const { partition, startOffset, endOffset, isCompacted } = model;
   const name = `${partitionName(topic, partition)} from point ${point.id}`;
   const producer = client.producer({ lingerMs: 0 });
-  // Use a new key, or compaction could remove a restored record that an earlier check has written.
+  // Use a unique key, so that compaction cannot replace a restored record with this one.
   const newKey = `after ${String(endOffset).padStart(11, '0')}`;
   const { offset: last } = await withRetries(world, `${name} is written`, () =>
     producer.send({ topic, partition, key: newKey, value: 'new' }),
@@ -84,7 +84,10 @@ export async function checkPartition(
   world.count('archive: restored records read', found.length);
 }
 
-/** Checks that a restore has kept transactions whole, and outputs in line with offsets. Run `checkPartition` first. */
+/**
+ * Checks that each restored transaction is complete or absent, and that the output of the
+ * read-process-write loop matches its committed offsets. Run `checkPartition` first.
+ */
 export async function checkTransactions(
   old: Rig,
   { world, client, cluster }: Rig,

@@ -13,7 +13,7 @@ import { attempt } from './check-restored.ts';
 
 const READ_MS = 1_000;
 
-/** Checks a read at a random old offset, if faults allow. The topic must have no renames or unclean elections. */
+/** Reads tiered records at a random offset and checks them. The topic must have no renames or unclean elections. */
 export async function readOldRecords(
   { world, cluster, client }: Rig,
   image: LiveTopic,

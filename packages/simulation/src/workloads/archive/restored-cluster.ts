@@ -51,7 +51,8 @@ export async function restoreCluster(
       disturb(cluster, checker, prng.split(`fault/${at}`)),
     ),
   );
-  // A failed call may have taken effect, or its restore point expired. So each retry looks again.
+  // Before each retry, check whether the failed call took effect, and pick a point that still
+  // exists.
   const id = await withRetries(world, 'a cluster is restored', async () => {
     const restoredFrom = (): string | undefined => cluster.image.archive?.restoredFrom || undefined;
     if (restoredFrom() === undefined)

@@ -37,7 +37,7 @@ export function* checkTakes(takes: readonly Take[], log: readonly Placed[]): Gen
       others?.push(take);
     }
   }
-  /** For each partition, the leased reads that contained the previous record. */
+  /** For each partition, the HTTP responses that delivered the record before the one being checked. */
   const previous = new Map<number, readonly Take[]>();
   for (const record of log) {
     const its = holders.get(show(record)) ?? [];
@@ -75,7 +75,7 @@ function* checkRivals(first: Take, second: Take, record: Placed): Generator<stri
     yield `H3: ${both} had the lease at once`;
 }
 
-/** The earliest time at which a reader's lease on its records can end, by expiry or by its commit. */
+/** Until when an HTTP reader is sure to hold its records exclusively: until its lease expires or it commits. */
 const leasedUntil = ({ askedMs, leaseMs, commitSentMs }: Take): number =>
   Math.min(askedMs + leaseMs - DRIFT_MS, commitSentMs);
 

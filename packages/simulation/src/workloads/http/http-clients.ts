@@ -19,7 +19,7 @@ export interface Reading {
   readonly coordinatorEpoch: () => number | undefined;
 }
 
-/** Sends until the faults are over. Then it repeats each request until that succeeds. */
+/** Sends HTTP requests with idempotency keys during the faults. Afterwards it retries each until it succeeds. */
 export async function sendWithKeys(
   actor: Actor,
   topic: string,
@@ -57,7 +57,7 @@ export async function sendWithKeys(
   await Promise.all([...running, ...requests.map(send)]);
 }
 
-/** Reads and commits records over HTTP. During faults, it skips some commits, and sends others after the lease. */
+/** Consumes and commits records over HTTP. During faults, some commits are left out or sent too late. */
 export async function takeRecords(
   actor: Actor,
   { topic, takes, coordinatorEpoch }: Reading,
@@ -108,7 +108,7 @@ async function commit(actor: Actor, take: Take, taken: Taken): Promise<void> {
   take.commitConfirmedMs = Math.min(take.commitConfirmedMs, world.nowMs);
 }
 
-/** One more worker of the workload `queues`, whose checks cover it. */
+/** Runs a queue worker that uses the HTTP API. The queue workload checks it like its other workers. */
 export async function workOverHttp(actor: QueueActor): Promise<void> {
   const { prng } = actor;
   for (;;) {
@@ -133,7 +133,7 @@ export async function workOverHttp(actor: QueueActor): Promise<void> {
   }
 }
 
-/** Waits before a retry. All requests are valid, so it throws if the error is not retriable, which a 404 never is. */
+/** Pauses before a retry. Throws for a non-retriable error or a 404, which a valid request must never get. */
 function backOff(
   actor: Actor,
   { code, message }: { readonly code: ErrorCode; readonly message: string },

@@ -1,4 +1,4 @@
-/** What the HTTP clients did and saw. Times are those of the world, in ms; Infinity means "not yet". */
+/** The requests and responses of the HTTP clients. Times are simulated milliseconds; Infinity means "not yet". */
 
 export interface Placed {
   readonly partition: number;

@@ -1,4 +1,4 @@
-/** Sends with idempotency keys, and groups that take records under leases, with their checks. */
+/** Runs and checks HTTP producers with idempotency keys, and HTTP consumer groups. */
 import { partitionName } from '@relevo/base/ids';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { committedRecords } from '../../checkers/logged.ts';

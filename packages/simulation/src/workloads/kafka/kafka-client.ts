@@ -1,6 +1,6 @@
 /**
- * A small client of the Kafka protocol: it finds the leaders of partitions and connects to them. Each client speaks
- * versions of its own, drawn once, so that many runs use all of them.
+ * A minimal Kafka client that finds partition leaders and connects to them. Each instance picks its
+ * API versions at random, so that over many runs all versions get tested.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
@@ -14,7 +14,7 @@ import type { Prng } from '../../world/prng.ts';
 import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
 import type { KafkaApi, Software } from './kafka-link.ts';
 
-/** The first version of Metadata with topic ids, and the last versions of other APIs without. */
+/** The first version of the Metadata API that returns topic ids. */
 const TOPIC_IDS_FROM = 10;
 const TOPIC_NAMES_TO: ReadonlyMap<number, number> = new Map([
   [0, 12],

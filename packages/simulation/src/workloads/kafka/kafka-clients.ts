@@ -45,7 +45,8 @@ export class KafkaClients {
       ports: this.#ports,
       bootstrap: BOOTSTRAP,
       clientId,
-      // A proxy returns the records of all leaders, which takes over a second on a slow network.
+      // No short timeouts with `kafka.proxy`: one fetch then carries all leaders' records, and is
+      // slow.
       requestTimeoutsMs: this.#hasProxies ? [5_000, 30_000] : undefined,
       onWrong: (error) => this.#world.fail(error),
       prng: this.#world.prng.split(`kafka/${clientId}`),

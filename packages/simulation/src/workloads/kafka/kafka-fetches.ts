@@ -83,7 +83,7 @@ export class KafkaFetches {
     return this.#followers.get(partition) ?? leader?.node ?? -1;
   }
 
-  /** Partitions without news may be missing in the result. Rejects with a KafkaDisconnected. */
+  /** Sends a Fetch to a broker. Unchanged partitions may be left out. Rejects if the connection fails. */
   async fetch(
     node: number,
     wanted: ReadonlyMap<number, Position>,

@@ -46,7 +46,7 @@ const PROTOCOL_TYPE = 'consumer';
 const ASSIGNOR = 'range';
 const SUBSCRIPTION_VERSION = 1;
 const BACKOFF_MS = 100;
-/** JoinGroup and SyncGroup are answered when all members have called. */
+/** The API keys of JoinGroup and SyncGroup. They wait for other members, and so need a longer timeout. */
 const WAITING: ReadonlySet<number> = new Set([11, 14]);
 const WAITING_MORE_MS = 5_000;
 
@@ -60,7 +60,7 @@ export interface KafkaGroupOptions {
   readonly topic: string;
   readonly sessionTimeoutMs: number;
   readonly rebalanceTimeoutMs: number;
-  /** `committed` waits for offsets in open transactions (KIP-447). Default: false. */
+  /** Whether OffsetFetch fails while an open transaction has pending offsets (KIP-447). Default: false. */
   readonly requireStable?: boolean;
 }
 
@@ -149,10 +149,10 @@ export class KafkaGroup {
     );
   }
 
-  /** The committed offsets; undefined: try again. -1: none. */
+  /** Fetches each partition's committed offset, which is -1 if there is none. Returns undefined on failure. */
   async committed(partitions: readonly number[]): Promise<ReadonlyMap<number, number> | undefined> {
     const { group: groupId, topic: name } = this.#options;
-    // The last metadata had an error for the topic, so its id is not known.
+    // The request needs the topic id, so refresh the metadata if it lacks the topic.
     if (this.#client.leaders(name).size === 0) await this.#client.refresh([name]);
     const names = { name, topicId: this.#client.topicId(name) };
     const partitionIndexes = partitions;

@@ -1,4 +1,4 @@
-/** An instance of a service: a process with a consumer of a group that speaks the Kafka protocol. */
+/** A simulated process that runs one member of a consumer group, using the Kafka protocol. */
 import type { Ports } from '@relevo/base/ports';
 import type { GroupInstance, GroupMemberOptions } from '../group-member.ts';
 import type { Prng } from '../../world/prng.ts';
@@ -19,7 +19,7 @@ const BACKOFF_MS = 100;
 
 export class KafkaMember implements GroupInstance {
   readonly name: string;
-  /** Always 0: this member finishes its current record before it leaves the group. */
+  /** The number of records abandoned halfway by a shutdown. This member always finishes its record first. */
   readonly left = 0;
   readonly #world: World;
   readonly #options: GroupMemberOptions;
@@ -62,7 +62,7 @@ export class KafkaMember implements GroupInstance {
     const clients = new KafkaClients(this.#world, ports);
     const name = `${this.name}/${this.process.incarnation}`;
     const client = clients.connect(name);
-    // On a connection of their own, heartbeats do not wait for records.
+    // Use a second client for group requests, so that heartbeats do not queue behind fetches.
     const coordination = clients.connect(`${name}/group`);
     const member = new KafkaGroup(coordination, {
       group,
@@ -115,7 +115,8 @@ export class KafkaMember implements GroupInstance {
       const done = new Map<number, number>();
       for (const record of records) {
         if (!mayGoOn()) {
-          // Rejoin even if a heartbeat renews the session: some fetched records were skipped.
+          // The fetch position is already past the records that are dropped here. Force a rejoin,
+          // which restarts from the committed offsets, so that they are fetched again.
           mustJoin = true;
           break;
         }

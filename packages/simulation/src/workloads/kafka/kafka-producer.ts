@@ -86,7 +86,7 @@ interface PartitionQueue {
 export interface KafkaProducerOptions {
   readonly lingerMs: number;
   readonly deliveryTimeoutMs: number;
-  /** The broker may have forgotten the producer, because its records were deleted. */
+  /** Whether retention may have deleted this producer's records, and with them the broker's sequence state. */
   readonly mayBeForgotten?: (topic: string) => boolean;
 }
 
@@ -111,7 +111,7 @@ export class KafkaProducer implements RecordSender {
     return new Promise((resolve, reject) => {
       const done = (outcome: number | RelevoError): void => {
         this.#unsettled -= 1;
-        // The protocol does not tell the epoch of the write.
+        // Kafka's Produce response has no leader epoch, so report -1.
         if (typeof outcome === 'number') resolve({ partition, offset: outcome, leaderEpoch: -1 });
         else reject(outcome);
       };

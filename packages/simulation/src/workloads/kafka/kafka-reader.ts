@@ -14,9 +14,9 @@ export interface KafkaReaderOptions {
   readonly name: string;
   readonly topic: string;
   readonly history: History;
-  /** Old records may be deleted before they are read. */
+  /** Whether retention may delete unread records. If not, an out-of-range offset fails the run. */
   readonly isTrimmed?: () => boolean;
-  /** A broker may have damaged data that it has not found yet. */
+  /** Whether a fault may have corrupted a broker's log. If not, a corrupt batch fails the run. */
   readonly mayBeDamaged?: () => boolean;
 }
 

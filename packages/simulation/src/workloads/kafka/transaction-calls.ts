@@ -79,7 +79,7 @@ export class TransactionCalls {
     this.#connected = client.refresh(topics);
   }
 
-  /** A new producer has id and epoch -1. */
+  /** Sends InitProducerId. A new producer passes -1 as its id and epoch. */
   init(claim: Claim, transactionTimeoutMs: number): Promise<Answer<Identity>> {
     const request = initProducerIdRequest({ ...claim, transactionTimeoutMs });
     return this.#call(coordinatorOf(claim), (node) =>

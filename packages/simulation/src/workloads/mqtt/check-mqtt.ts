@@ -91,8 +91,9 @@ function* checkDeliveries(
     }
     if (qos !== 1 && countOf(payloadsOf(received, name), payload) > copies)
       yield `D2: ${device} gets ${payload} with QoS ${qos} more than once`;
-    // Whether a subscription justifies this delivery. A message from before the subscription is
-    // allowed only if it is retained or duplicated, or if the subscription is shared.
+    // Whether this subscription entitles the device to the message. One published before
+    // subscribing is allowed only if it is retained, was published twice, or the subscription is
+    // shared.
     const explains = (its: Subscription): boolean =>
       matches(its, name) &&
       qos === Math.min(its.qos, message.qos) &&
@@ -114,7 +115,7 @@ function* checkOrder(
       if (late !== undefined) yield `D3: ${device} gets ${late} after a later message`;
       continue;
     }
-    // A reader of retained messages connects and subscribes once, so it must get no repeats.
+    // Devices that read retained topics never resume a session, so they must get no duplicates.
     const askedMs = subscriptions[0]?.askedMs ?? 0;
     const known = sent.findLast(
       (each) => each.name === name && each.payload !== '' && each.acknowledgedMs < askedMs,

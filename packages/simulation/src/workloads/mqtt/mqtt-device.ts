@@ -1,4 +1,4 @@
-/** The client's side of an MQTT session (MQTT 5, sections 4.1 to 4.6). It always takes the lowest free packet id. */
+/** The client's side of an MQTT session (MQTT 5, sections 4.1 to 4.6). It reuses packet ids as early as possible. */
 import type { IConnackPacket, IConnectPacket, IPublishPacket, Packet, QoS } from 'mqtt-packet';
 import { pause } from '../stage.ts';
 import type { Actor } from '../stage.ts';

@@ -1,4 +1,4 @@
-/** What the MQTT devices did and saw. Times are those of the world, in ms; Infinity means "not yet". */
+/** The messages that MQTT devices sent and received. Times are simulated milliseconds; Infinity means "not yet". */
 import type { QoS } from 'mqtt-packet';
 import type { Stage } from '../stage.ts';
 
@@ -40,7 +40,7 @@ export interface Origin {
   readonly connection: number;
 }
 
-/** A payload on the wire names its connection, so that the copies of a repeated message can be told apart. */
+/** Appends the sender's device and connection number to a payload, to tell a resent copy from the original. */
 export const withOrigin = (payload: string, { device, connection }: Origin): string =>
   payload === '' ? '' : `${payload}@${device}@${connection}`;
 
@@ -54,9 +54,9 @@ export function splitOrigin(text: string): { payload: string; origin: Origin | u
 
 export interface Will {
   readonly payload: string;
-  /** `possible`: the device cannot know whether its CONNECT or DISCONNECT took effect. */
+  /** Whether the broker may, must or must not publish this will message. */
   outcome: 'possible' | 'due' | 'forbidden';
-  /** The connection that set this will. Undefined if it got no CONNACK: its CONNECT may have arrived at any time. */
+  /** The connection whose CONNECT set this will. Undefined if the device never got a CONNACK for it. */
   origin?: Origin;
 }
 
@@ -64,7 +64,7 @@ export interface MqttHistory {
   readonly sent: Sent[];
   readonly sessions: Session[];
   readonly wills: Will[];
-  /** The payloads of each MQTT name, as a consumer of the SDK reads them. */
+  /** The payloads that are stored in the log, in order, by MQTT topic. */
   readonly log: Map<string, string[]>;
 }
 

@@ -50,7 +50,7 @@ export class MqttLink {
     this.#socket?.send([generate(packet, { protocolVersion: this.#connect.protocolVersion })]);
   }
 
-  /** Packets that the device has not handled yet are lost. */
+  /** Ends the connection with a DISCONNECT, with a reset, or by just going silent. Unhandled packets are dropped. */
   close(how: 'politely' | 'abruptly' | 'silently'): void {
     if (!this.isOpen) return;
     if (how === 'politely') {

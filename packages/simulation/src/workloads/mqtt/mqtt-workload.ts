@@ -32,7 +32,7 @@ export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
   const prng = world.prng.split('mqtt');
   const stage = mqttStage(world, cluster.ids);
   const { history } = stage;
-  // A clock jump must not make the leader refuse a record.
+  // Accept timestamps in the future, because faults make the wall clocks jump.
   const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
   for (const topic of TOPICS)
     await client.admin.createTopic({ topic, partitions: prng.integer(1, 2), config });
@@ -90,7 +90,7 @@ function produce({ world, client }: Rig, { sent }: MqttHistory): () => Promise<v
   });
 }
 
-/** Reads a topic into the history, and into `values` by partition. The returned function names the partitions that have more. */
+/** Consumes a topic in the background. The returned function lists the partitions not yet read to their end. */
 function follow(
   { world, cluster, client }: Rig,
   topic: string,

@@ -32,8 +32,8 @@ function* checkRecord(
 }
 
 /**
- * Checks that a job is not delivered after it was finished, or during its back-off. An
- * acknowledgement with an unknown outcome counts only within the leader epoch that received it.
+ * Checks that a job is not delivered after it was finished, or during its back-off. Unconfirmed
+ * acknowledgements are ignored after a leader change, because the new leader may not have them.
  */
 function* checkDecisions(
   delivery: Delivery,
@@ -52,8 +52,9 @@ function* checkDecisions(
 }
 
 /**
- * Checks a delivery's attempt number: one more than the last, unless the job was given back
- * unprocessed. A new leader may have lost the last attempt, unless its release was confirmed.
+ * Checks that a job's attempt number rises by one per delivery, unless the worker gave the job back
+ * unprocessed. A new leader may repeat the last number, unless that attempt's release was
+ * confirmed.
  */
 function* checkAttempt(
   delivery: Delivery,
@@ -81,7 +82,7 @@ function* checkAttempt(
   }
 }
 
-/** A job with `deliverAt` joins the order of its key when it is due, so later jobs may pass it. */
+/** Checks that the jobs of each key are delivered in offset order. Delayed jobs (`deliverAt`) are exempt. */
 function* checkOrder({ atLeaders, jobs }: Evidence): Generator<string> {
   const furthest = new Map<string, Delivery>();
   for (const delivery of atLeaders.filter((event) => event.action === 'deliver')) {

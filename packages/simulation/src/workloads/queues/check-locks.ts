@@ -39,7 +39,7 @@ export function* checkLocks(evidence: Evidence): Generator<string> {
   }
 }
 
-/** Checks a delivery against the held locks. An earlier leader's locks count only in a queue ordered by key. */
+/** Reports a delivery if its job is locked, if too many jobs are, or if its key is locked in an ordered queue. */
 function* conflicts(
   delivery: Delivery,
   held: readonly Lock[],

@@ -62,7 +62,7 @@ export function* checkEndings(evidence: Evidence): Generator<string> {
   }
 }
 
-/** Whether a worker sent this acknowledgement, and a leader received one after the job's last delivery. */
+/** Whether the job may have ended with `wanted`: a worker sent that, and a leader got it after the last delivery. */
 function mayHaveEndedBy(wanted: 'accept' | 'reject', { decisions, atLeaders }: Ending): boolean {
   const last = atLeaders.findLastIndex(({ action }) => action === 'deliver');
   return [decisions, atLeaders.slice(last + 1)].every((events) =>

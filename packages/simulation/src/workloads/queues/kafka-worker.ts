@@ -120,7 +120,7 @@ interface Answer {
 class ShareSession {
   readonly #member: Member;
   readonly #node: number;
-  /** A copy of the topic id, because the client forgets it when a starting broker answers a metadata request. */
+  /** The job topic's id. It is saved here because the client's metadata can temporarily lack the topic. */
   readonly #topicId: string;
   #epoch = 0;
   #partitions: readonly number[] = [];
@@ -134,13 +134,13 @@ class ShareSession {
     this.#topicId = member.client.topicId(JOBS);
   }
 
-  /** Ends when the broker leads no assigned partition, and all its jobs are done. */
+  /** Fetches and acknowledges jobs at one broker, until it leads none of our partitions and no job is running. */
   async run(): Promise<void> {
     while (this.#working > 0 || this.#led().length > 0) {
       if (this.#working > 0 && this.#unsent.length === 0)
         await new Promise<void>((wake) => (this.#wake = wake));
       else await this.#exchange();
-      // Jobs that end together share a request.
+      // Pause briefly, so that the acknowledgements of several jobs can go into one request.
       await this.#member.client.pause(1);
     }
   }
@@ -166,7 +166,7 @@ class ShareSession {
       await client.refresh([JOBS]);
   }
 
-  /** One acknowledgement per job, in order of offset. */
+  /** Removes and returns the acknowledgements for the next request: at most one per job, sorted by offset. */
   #take(): Unsent[] {
     const taken = [
       ...new Map(this.#unsent.map((each) => [jobName(each.partition, each.offset), each])).values(),

@@ -1,6 +1,6 @@
 /**
- * What happened to the jobs of a queue: at the workers, at the leaders, and in the logs. Jobs have names like `jobs-0@17`.
- * Times are those of the world, in ms.
+ * The history of a queue's jobs, as seen by the workers, by the partition leaders, and in the logs.
+ * A job's name has its partition and offset, as in `jobs-0@17`. Times are simulated milliseconds.
  */
 
 export interface QueueRules {
@@ -16,7 +16,7 @@ export interface QueueRules {
 
 export type Action = 'accept' | 'release' | 'reject' | 'renew' | 'giveBack';
 
-/** `refused`: nothing has changed. `unknown`: there was no answer, or it left this open. */
+/** The result of a job's acknowledgement. It is `unknown` if the response was lost or reported a timeout. */
 export type Outcome = 'confirmed' | 'refused' | 'unknown';
 
 export interface Decision {

@@ -1,11 +1,11 @@
-/** What the clients of the scenario `queues` share. */
+/** The topic names, types and helpers that the producers and workers of the queue workload share. */
 import type { JobReceipt } from '@relevo/client';
 import type { Actor, Stage } from '../stage.ts';
 import type { QueueHistory, QueueRules } from './queue-history.ts';
 
 export const QUEUE = 'crew';
 export const JOBS = 'jobs';
-/** The high-priority topic, which only the SDK's workers read. Its name must start with `JOBS`. */
+/** The topic of high-priority jobs, which only the SDK's workers read. Its name must start with "jobs". */
 export const URGENT_JOBS = 'jobs_urgent';
 export const DEAD_LETTERS = 'failed';
 
@@ -30,7 +30,7 @@ export const offsetsIn = (range: {
     (_, at) => range.firstOffset + at,
   );
 
-/** The opposite of `jobName`. */
+/** Parses a job name such as `jobs-0@17` into topic, partition and offset. */
 export function receiptOf(job: string): JobReceipt {
   const [topic = '', partition, offset] = job.split(/[-@]/);
   return { topic, partition: Number(partition), offset: Number(offset) };

@@ -1,4 +1,4 @@
-/** A producer and workers of both protocols on one queue, with their checks. */
+/** Runs and checks a queue with one producer and several workers, which use the SDK or the Kafka protocol. */
 import type { Relevo } from '@relevo/client';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
@@ -36,7 +36,7 @@ export const QUEUE_SETTINGS: Readonly<Record<string, string>> = {
   'share.coordinator.state.topic.num.partitions': '1',
   'transaction.state.log.num.partitions': '1',
   'group.share.session.timeout.ms': String(SESSION_TIMEOUT_MS),
-  // A repeated dead letter is recognised by its producer id.
+  // Producer ids must not expire, because brokers use them to avoid writing a dead letter twice.
   'producer.id.expiration.ms': '86400000',
   'log.retention.check.interval.ms': '1000',
 };
@@ -52,7 +52,7 @@ interface QueueOptions {
   readonly prng: Prng;
   readonly brokers: readonly string[];
   readonly hasRetention: boolean;
-  /** How far wall clocks may jump. Default: drawn. */
+  /** How far a fault moves a broker's wall clock. Default: a random choice. */
   readonly clockJumpMs?: number;
   /** Workers besides the usual ones, by name. */
   readonly moreWorkers?: Readonly<Record<string, (actor: QueueActor) => Promise<void>>>;
@@ -102,8 +102,8 @@ export class QueueWorkload {
 
   async start(): Promise<void> {
     await this.#asOperator('founder', (client) => this.#createQueue(client));
-    // Retention runs when the coordinator reports the queue's offsets. Wait, so that the next
-    // report coincides with the first faults.
+    // The coordinator periodically tells the leaders which jobs retention may delete. Wait, so that
+    // the next such report, and so a deletion, falls among the first faults.
     if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
     this.#boot('producer', (actor) =>
       produceJobs(actor).finally(() => (this.#isProducing = false)),
@@ -111,7 +111,7 @@ export class QueueWorkload {
     for (const boot of this.clients.values()) boot();
   }
 
-  /** All jobs must finish. Rejects if there is an anomaly. */
+  /** Waits until all jobs are finished, and runs the final checks. Rejects if one fails. */
   async finish(): Promise<Evidence> {
     const cluster = this.#cluster;
     this.stage.phase = 'ending';
@@ -164,7 +164,7 @@ export class QueueWorkload {
       'errors.deadletterqueue.topic.name': DEAD_LETTERS,
     };
     await admin.queues.alter({ group: QUEUE, set });
-    // Give the queue start offsets now. Without them, retention would delete jobs that are unread.
+    // Set the queue's start offsets now: retention spares unread jobs only once these exist.
     if (this.#hasRetention)
       await admin.queues.reset({
         group: QUEUE,

@@ -8,7 +8,7 @@ import type { QueueActor } from './queue-stage.ts';
 
 const RETRY_MS = 400;
 
-/** The other workers must be dead. Resolves with the anomalies, when all jobs have come. */
+/** Resets the queue to a random job, consumes from there, and returns any anomalies. Stop all other workers first. */
 export async function replay(
   actor: QueueActor,
   { jobs }: QueueLogs,
@@ -50,7 +50,7 @@ export async function replay(
         `wrong-reset: attempt ${job.attempt} of ${name} came first after a reset to ${first}`,
       );
     await job.accept().catch((error: unknown) => {
-      // A partition may just be going back to its preferred leader.
+      // Ignore a failed accept: the partition's leader may be changing at this moment.
       if (!(error instanceof RelevoError)) throw error;
     });
     if (missing.size === 0) break;

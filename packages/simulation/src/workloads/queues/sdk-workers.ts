@@ -1,4 +1,4 @@
-/** Workers of the production SDK: with a loop, and with `run`. */
+/** Queue workers that use the real SDK, either with a `for await` loop or with `queue.run`. */
 import { RelevoError } from '@relevo/client';
 import type { Job, Queue } from '@relevo/client';
 import { connectSdk, pause } from '../stage.ts';

@@ -1,9 +1,9 @@
-/** What a worker of any kind does with a job, including what it should not do. */
+/** The random behaviour of simulated queue workers, including mistakes such as forgetting a job. */
 import { pause } from '../stage.ts';
 import type { Acknowledgement, Action, Decision, Outcome, Received } from './queue-history.ts';
 import type { QueueActor } from './queue-stage.ts';
 
-/** The answers to an acknowledgement. Any other one fails the run. */
+/** Maps the error codes that an acknowledgement may get to its outcome. Any other code fails the run. */
 const OUTCOMES: Readonly<Record<string, Outcome>> = {
   NONE: 'confirmed',
   REQUEST_TIMED_OUT: 'unknown',
@@ -24,7 +24,10 @@ export function outcomeOf(code: string): Outcome {
 export const POISON = 'poison';
 
 export interface HeldJob extends Received {
-  /** What the worker's protocol supports besides accept, release and reject. `details` means delays and results. */
+  /**
+   * The optional features of the worker's protocol. `details` is releasing with a delay and
+   * accepting with a result.
+   */
   readonly can: readonly ('renew' | 'giveBack' | 'details')[];
   readonly send: (decision: Decision) => Promise<Outcome>;
 }

@@ -1,4 +1,4 @@
-/** Changes users, rights and roles, one change at a time, and tells the model. */
+/** A simulated admin who changes users, ACLs and roles one at a time, and reports each change to the checker. */
 import { defined } from '@relevo/base/assert';
 import type { Channel } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
@@ -47,7 +47,7 @@ export class Operator {
       await this.#setRules(name, 'allow', TASKS, true);
   }
 
-  /** Takes something away from the user. A late copy of an earlier change may follow. */
+  /** Revokes some access of the user in a random way. Sometimes it then resends an old request, as if delayed. */
   async revoke(user: string, prng: Prng): Promise<void> {
     const tasks = [prng.pick(TASKS)];
     await prng.pick<() => Promise<void>>([
@@ -123,7 +123,7 @@ export class Operator {
         await send(defined(this.#admin, 'the operator is connected'));
         return report(this.#model.answered(cluster.image));
       } catch (error) {
-        // Without a controller, the SDK gives up before it has sent anything.
+        // Retry only after a timeout in which nothing was sent, as when there is no controller.
         if (!(error instanceof RelevoError) || error.code !== 'TIMED_OUT' || error.outcomeUnknown)
           throw error;
       }

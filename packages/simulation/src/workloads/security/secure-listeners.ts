@@ -1,4 +1,4 @@
-/** Adds listeners that need a login. Other workloads keep using the open ones, as the super user ANONYMOUS. */
+/** Extra listeners that require a login, for the security workload. Other workloads use listeners without one. */
 import { assert } from '@relevo/base/assert';
 import type { Channel, Ports } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
@@ -10,7 +10,7 @@ import { SimulatedTransport } from '../../world/simulated-transport.ts';
 import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
 
 export const STALE_MS = 1_000;
-/** The topic and the queue that the rules are about. */
+/** The name of the topic and of the queue to which the security workload grants and revokes access. */
 export const GUARDED = 'guarded';
 
 const grpcAddressOf = (id: number): string => `${hostOf(id)}:9095`;
@@ -26,7 +26,7 @@ export const secureSettings = (id: number): Record<string, string> => ({
   'super.users': 'User:ANONYMOUS',
 });
 
-/** `onChannel` is called before the SDK uses a new channel. */
+/** Connects an SDK client with a SASL login. `onChannel` is called for each gRPC channel that it opens. */
 export function logIn(
   ports: Ports,
   sasl: SaslOptions,

@@ -1,4 +1,4 @@
-/** The clients of one user. Each keeps its streams and connections for as long as the brokers let it, and then tries again. */
+/** The clients of one user whose access gets revoked. They stay connected until a broker ends that, and then retry. */
 import { ApiError } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';

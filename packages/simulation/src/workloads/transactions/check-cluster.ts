@@ -26,7 +26,7 @@ export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator
   }
 }
 
-/** Compares each intact replica with the recorded log. It reports to `count` where compaction removed something. */
+/** Compares each undamaged replica with the batches that were written. `count` collects coverage of compaction. */
 export function* checkReplicas(
   cluster: CheckedCluster,
   logs: Logs,

@@ -1,4 +1,4 @@
-/** Compares what clients did and saw with the logs. Each anomaly is a line that begins with its usual name. */
+/** Compares the clients' transactions and reads with the logs, and describes each anomaly in one line. */
 import { checkCycles } from './check-cycles.ts';
 import { committedRecords, latestByKey, recordsOf, spansOf } from '../../checkers/logged.ts';
 import type { LoggedBatch, LoggedRecord, Logs, Span } from '../../checkers/logged.ts';

@@ -1,4 +1,4 @@
-/** Checks the logs of partitions and coordinators. Each anomaly is a line that begins with the name of its rule. */
+/** Checks the transactions in the data partitions against the coordinators' logs, and lists the violations. */
 import { committedRecords, latestByKey, spansOf } from '../../checkers/logged.ts';
 import type { Batch, CoordinatorState, LoggedBatch, Logs, Times } from '../../checkers/logged.ts';
 import { Sequences } from '../../checkers/sequences.ts';
@@ -19,7 +19,7 @@ const NEXT: Readonly<Record<string, readonly string[]>> = {
 };
 const PREPARED = { commit: 'PrepareCommit', abort: 'PrepareAbort' } as const;
 
-/** `deadlineOf`: when a transaction that began at this time must be decided. */
+/** Runs all checks of the logs. `deadlineOf` maps a transaction's start time to the time by which it must end. */
 export function* checkLogs(logs: Logs, deadlineOf: (beganMs: number) => number): Generator<string> {
   const states = [...logs.values()]
     .flat()
@@ -82,7 +82,7 @@ function* checkTimeouts(
   }
 }
 
-/** The states of the batch's producer that were replicated when the batch was written. */
+/** The coordinator's records about this batch's producer that were already replicated when the batch was written. */
 const statesBefore = (states: readonly LoggedState[], batch: LoggedBatch): LoggedState[] =>
   states.filter(
     ({ producerId, replicatedMs }) =>
@@ -99,7 +99,7 @@ const decides = (
   state.producerEpoch === producerEpoch &&
   state.partitions.includes(partition);
 
-/** Checks that each marker follows a replicated decision, even a repeated marker that ends no transaction. */
+/** Checks that the coordinator's decision to commit or abort was replicated before each marker was written. */
 function* checkMarkers(
   partition: string,
   log: readonly LoggedBatch[],

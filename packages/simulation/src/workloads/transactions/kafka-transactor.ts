@@ -43,7 +43,7 @@ export class KafkaTransactor implements Transactor {
   readonly #otherCalls: TransactionCalls;
   readonly #sequences = new Map<string, number>();
   readonly #added = new Map<string, Promise<Answer>>();
-  /** The requests in flight. With transaction version 1, the next transaction waits for them. */
+  /** The requests in flight. With `transaction.version` 1, they must all finish before the next transaction. */
   #underWay: Promise<unknown>[] = [];
   /** Sends a copy of the last EndTxn. */
   #endAgain: (() => Promise<unknown>) | undefined;
@@ -106,7 +106,8 @@ export class KafkaTransactor implements Transactor {
       const added = this.#added.get(name) ?? this.#calls.addPartition(claim, at);
       this.#added.set(name, added);
       if (!this.#succeeds('AddPartitionsToTxn', await added)) return undefined;
-      // An abort waits for these same answers. Waiting too makes this batch race with the abort.
+      // Wait for all AddPartitionsToTxn calls, as an abort does, so that the two race with each
+      // other.
       await Promise.all(this.#added.values());
     }
     const batch = this.#encode(name, records);

@@ -1,7 +1,7 @@
 /**
- * Sends a leader a duplicate transaction marker right after the producer's next transaction has
- * begun there. Random faults cause that too rarely. Only with `transaction.version` 2 must the log
- * itself recognise the duplicate.
+ * Resends an old transaction marker to a leader just after the producer's next transaction has
+ * begun there. With `transaction.version` 2, that marker must not end the new transaction. Random
+ * faults produce this race too rarely.
  */
 import type { Appended } from '../../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';

@@ -13,7 +13,7 @@ const BACKOFF_MS = 100;
 /** OffsetFetch has `requireStable` from version 7 on. */
 const STABLE_OFFSETS = new Map([[9, [7, Infinity] as const]]);
 
-/** Runs until its process ends. */
+/** Runs a transactional read-process-write loop until its process is killed. */
 export const runProcessor = (actor: Actor, kind: ClientKind): Promise<void> =>
   kind === 'sdk' ? processWithSdk(actor) : new KafkaProcessor(actor, kind).run();
 
@@ -81,7 +81,7 @@ class KafkaProcessor {
     } while (await this.#group.heartbeat());
   }
 
-  /** Readers from the committed offsets on; undefined: try again. */
+  /** Creates readers that start at the group's committed offsets. Returns undefined if fetching those fails. */
   async #rewind(partitions: readonly number[]): Promise<PartitionReader[] | undefined> {
     if (this.#producer.isFenced) this.#producer = new KafkaTransactor(this.#actor, this.#version);
     await this.#producer.prepare();
@@ -120,7 +120,8 @@ class KafkaProcessor {
       );
     });
     stage.count(`transaction of a Kafka processor: ${outcome}`);
-    // Often rewind after a commit too, to fetch the offsets before their marker is written.
+    // Often return false after a commit too. The caller then fetches the committed offsets at once,
+    // which tests an OffsetFetch that arrives before the commit marker.
     return outcome === 'committed' && prng.chance(0.3);
   }
 }

@@ -1,4 +1,4 @@
-/** read_committed readers of both protocols. They run until their process ends. */
+/** Consumers with read_committed isolation, over the SDK and over the Kafka protocol. */
 import { partitionName } from '@relevo/base/ids';
 import type { KafkaClient } from '../kafka/kafka-client.ts';
 import { KafkaFetches } from '../kafka/kafka-fetches.ts';

@@ -1,4 +1,4 @@
-/** Transactions of the production SDK. */
+/** A transactional producer for the simulation that uses the real SDK. */
 import { RelevoError } from '@relevo/client';
 import type { Producer, Relevo } from '@relevo/client';
 import { TRANSACTION_TIMEOUT_MS } from './stage.ts';

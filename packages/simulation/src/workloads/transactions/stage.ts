@@ -1,4 +1,4 @@
-/** What the clients of the scenario `transactions` share. */
+/** The topic names, types and helpers that the clients of the transactions workload share. */
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
 import type { Actor as ActorOn, Stage as AnyStage } from '../stage.ts';
 import type { Outcome, TransactionHistory } from './transaction-history.ts';
@@ -20,7 +20,7 @@ export const partitionsOf = (...topics: readonly string[]): TopicPartition[] =>
     Array.from({ length: PARTITIONS.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })),
   );
 
-/** Whether this workload checks a partition. It skips those of others, whose producers need not be transactional. */
+/** Whether a partition belongs to an internal topic or to the transactions workload, which checks only those. */
 export const isChecked = (partition: string): boolean =>
   partition.startsWith('__') || PARTITIONS.has(partition.replace(/-\d+$/, ''));
 
@@ -46,9 +46,9 @@ export type Write = (
   records: readonly NewRecord[],
 ) => Promise<readonly number[] | undefined>;
 
-/** A transactional producer of either protocol. */
+/** A transactional producer that uses either the SDK or the Kafka protocol. */
 export interface Transactor {
   readonly isFenced: boolean;
-  /** Commits if `work` returns true. It may call `work` again after an abort, up to `attempts` times in all. */
+  /** Runs `work` in a transaction, and commits if it returns true. It makes up to `attempts` tries. */
   run(work: (write: Write) => Promise<boolean>, attempts: number): Promise<Outcome>;
 }

@@ -1,4 +1,4 @@
-/** What the clients have done and seen. Times are those of the world, in ms. Partitions go by name: `orders-1`. */
+/** The clients' transactions and reads. Times are simulated milliseconds, and partitions have names like `orders-1`. */
 
 export type Outcome = 'committed' | 'aborted' | 'unknown';
 
@@ -13,7 +13,7 @@ export interface Written {
 /** One attempt at a transaction. */
 export interface Attempt {
   readonly name: string;
-  /** The attempts of one producer run one after the other. */
+  /** Identifies the producer instance. Transactions with the same one ran one after the other. */
   readonly producer: object;
   readonly writes: Written[];
   /** Values that readers had seen when this transaction asked to commit. */
@@ -39,6 +39,6 @@ export interface TransactionHistory {
   readonly attempts: Attempt[];
   /** The records that each reader got, by its name. Each reads all partitions from start to end. */
   readonly readers: Map<string, Read[]>;
-  /** What processors got. They read a record again after an abort. */
+  /** The records that the read-process-write loops have read. After an abort, a record appears again. */
   readonly inputs: Read[];
 }

@@ -1,4 +1,4 @@
-/** Writers, processors and read_committed readers of both protocols, with their checks. */
+/** Runs and checks transactional producers, read-process-write loops and read_committed consumers. */
 import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
 import { committedRecords } from '../../checkers/logged.ts';
@@ -33,7 +33,7 @@ const KINDS: readonly ClientKind[] = ['sdk', 1, 2];
 const LOOK_MS = 200;
 /** How late a healthy coordinator may abort a transaction. */
 const ABORT_SLACK_MS = 300;
-/** A fault of a broker can still move coordinators this long after the cluster looks healthy. */
+/** After a fault, coordinators may still change brokers for this long, although the cluster looks healthy. */
 const AFTERMATH_MS = 2_000;
 export class TransactionWorkload {
   readonly #world: World;
@@ -85,7 +85,7 @@ export class TransactionWorkload {
     return this.#until(() => this.#cluster.unhealthy());
   }
 
-  /** Each writer must commit again, and nothing may stay open. Rejects if there is an anomaly. */
+  /** Waits until each producer has committed once more and no transaction is open. Then runs the final checks. */
   async finish(): Promise<void> {
     this.stage.phase = 'ending';
     await this.#until(() => Array.from(this.#writing, (name) => `${name} cannot commit`));

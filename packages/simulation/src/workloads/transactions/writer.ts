@@ -1,4 +1,4 @@
-/** A client that runs transactions of all styles under one transactional id, and records them in the history. */
+/** A simulated producer that runs random transactions, including aborted and slow ones, and records their outcomes. */
 import { partitionName } from '@relevo/base/ids';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
@@ -136,7 +136,7 @@ export class Writer {
       value: `${name}.${writes.length + index}`,
     }));
     writes.push(...added);
-    // Some keys are used only once, so compaction must keep their records.
+    // Give some records a unique key, so that compaction must never remove them.
     const keyFor = (value: string): string =>
       prng.chance(0.15) ? value : `${partition}/${prng.integer(1, KEYS)}`;
     const offsets = await write(
