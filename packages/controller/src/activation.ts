@@ -32,8 +32,9 @@ export function* decideActivation(
         `"${command.clusterId}": correct cluster.id, or give the node an empty data directory`,
     );
   }
-  // Finalize feature levels without asking the other nodes in two cases. A new cluster has no nodes
-  // of older versions. And --force-new-cluster must write records that need a higher feature level.
+  // Feature levels are normally raised only after all nodes were asked whether they support them.
+  // Skip that for a new cluster, which has no older nodes, and for --force-new-cluster, whose
+  // metadata records need a higher feature level at once.
   const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
   if (startsAnew) records.push(...levelRecords(image, command.features ?? new Map()));
   const firstLevel =
@@ -73,10 +74,9 @@ export function* decideActivation(
 const EPOCHS_PASSED = 1_000_000;
 
 /**
- * Whether the partition may have lost metadata changes to `--force-new-cluster` since leader epoch
- * `sinceEpoch`. That option shows as a jump of `EPOCHS_PASSED` in the leader epoch. The test asks
- * for only half of the jump, because the jump starts from the last epoch in the surviving metadata,
- * which may be below `sinceEpoch`.
+ * Whether `--force-new-cluster`, which can lose metadata changes, may have been used since leader
+ * epoch `sinceEpoch`. That option adds `EPOCHS_PASSED` to the last leader epoch in the surviving
+ * metadata. That epoch may be below `sinceEpoch`, so a difference of half as much already counts.
  */
 export const mayLackChanges = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
   leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;

@@ -64,7 +64,11 @@ export function decideChangeArchive(
   };
 }
 
-/** Returns metadata records that keep retention paused on restored partitions when the archive is reset. */
+/**
+ * A restore pauses retention for a while, and the pause is stored in each partition's archive
+ * pointer. A reset of the archive clears all pointers, so this returns records that set the pauses
+ * again.
+ */
 const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): PointerChange[] =>
   [...pointers].flatMap(([topicId, ofTopic]) =>
     [...ofTopic]

@@ -91,8 +91,8 @@ export function* decideRegistration(
   const brokerEpoch: BrokerEpoch = image.nextBrokerEpoch;
   const otherDisk = known !== undefined && known.directoryId !== directoryId;
   const isCrash = known !== undefined && !command.wasCleanShutdown;
-  // Decide with the broker's new rack: it affects which in-sync sets span enough racks, and which
-  // replicas are preferred.
+  // The broker may register with a different rack than before. Use the new rack when updating its
+  // partitions, because `min.insync.racks` and `leader.preferred.racks` depend on it.
   const brokers = new Map(image.brokers);
   if (known !== undefined) brokers.set(brokerId, { ...known, rack: command.rack });
   const changes = yield* sweep(
@@ -135,8 +135,8 @@ function doubts(
   defaults: ClusterDefaults,
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];
-  // The partitions for which the records in `decided` already elect another replica, in an unclean
-  // election.
+  // Find the partitions in which `decided`, the metadata records so far, already replaces the
+  // crashed broker through an unclean election.
   const replaced = new Set(
     decided.flatMap((one) =>
       one.kind === 'partitionChange' && one.isr !== undefined
@@ -291,8 +291,8 @@ function current(
 }
 
 /**
- * Returns the rule that takes leadership from the `leaving` brokers and removes them
- * from ISRs. An ISR stays as it is if it has no other live member.
+ * Returns the per-partition rule that elects new leaders in place of the `leaving` brokers, and
+ * removes those brokers from ISRs. An ISR without any other live member is left unchanged.
  */
 function withdraw(
   image: ClusterImage,
@@ -309,8 +309,8 @@ function withdraw(
 }
 
 /**
- * The partition changes for a broker that registers again: it stops leading, and leaves the in-sync
- * sets in which it may have lost records. The top of this file has the rules.
+ * Returns the per-partition rule for a broker that has restarted: the broker stops leading, and is
+ * removed from the ISR of each partition in which it may have lost records.
  */
 function returned(
   image: ClusterImage,

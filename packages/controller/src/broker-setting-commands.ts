@@ -50,8 +50,8 @@ export function decideAlterBrokerSettings(
   }
   if (command.validateOnly) return { records: [], atomic: true, response: {} };
   const elections = electionsUnder(image, defaults, next);
-  // The elections of a whole cluster may not fit into one log entry. If only some are committed,
-  // the next controller completes them (`activation.ts`).
+  // New defaults can cause more leader elections than fit into one metadata log entry, so they may
+  // be split. If this controller fails partway, the next one elects the remaining leaders.
   return { records: [...records, ...elections], atomic: elections.length === 0, response: {} };
 }
 

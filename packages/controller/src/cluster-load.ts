@@ -26,7 +26,7 @@ export interface DiskLoad {
   /** The size of the file system, which other programs may use too. */
   readonly diskBytes: number;
   readonly freeBytes: number;
-  /** Appends are refused when less than this is free. */
+  /** The broker refuses appends when its disk has fewer free bytes than this. */
   readonly reserveBytes: number;
 }
 
@@ -38,7 +38,7 @@ export interface BrokerLoad extends DiskLoad {
    * use its log.
    */
   replica(topicId: string, partition: number): ReplicaLoad | undefined;
-  /** The progress of the new replicas that this broker fills as the leader of the partition. */
+  /** Returns how far this broker, as the partition's leader, has copied its log to each newly added replica. */
   copies(topicId: string, partition: number): readonly CopyProgress[];
 }
 
@@ -53,14 +53,14 @@ export interface CopyProgress {
   readonly target: number;
   readonly remainingBytes: number;
   readonly bytesPerSecond: number;
-  /** The `Obstacle` that keeps the copy from making progress; empty if there is none. */
+  /** Why copying to the new replica is stalled, such as `paused`; empty if it is making progress. */
   readonly obstacle: string;
 }
 
 /**
- * Why a leader's copy to a new replica (the target) makes no progress. `unconnected`: the target
- * does not ask for the records. `unconfirmed`: it does not sync what it got. `damaged`: the leader
- * cannot read them. `paused`: a throttle is 0. `outrun`: producers are faster.
+ * Why copying from a leader to a new replica is stalled. `unconnected`: the replica does not fetch.
+ * `unconfirmed`: the replica does not fsync what it receives. `damaged`: the leader cannot read its
+ * log. `paused`: a throttle is set to 0. `outrun`: producers write faster than the copy proceeds.
  */
 export type Obstacle = 'unconnected' | 'unconfirmed' | 'damaged' | 'paused' | 'outrun';
 

@@ -53,26 +53,23 @@ export interface ClusterDefaults {
 export interface Decision<Response> {
   /**
    * The records to write to the metadata log. They may be split over several log entries, so they
-   * are ordered such that every prefix keeps the invariants.
+   * must be ordered such that the metadata is valid after each record.
    */
   readonly records: readonly MetadataRecord[];
-  /** All records must be in one log entry. */
+  /** Whether the metadata records must be written as one log entry, so that all or none are committed. */
   readonly atomic: boolean;
   /**
-   * The indexes in `records` at which a new entry of the metadata log may begin, even if `atomic`
-   * asks for a single entry. Default: none.
+   * The positions in `records` at which the list may be split into separate metadata log entries.
+   * If `atomic` is set, it then applies to each piece. Default: none.
    */
   readonly splits?: readonly number[];
-  /**
-   * The answer for the caller. Send it only when the decision's records, and those of the image
-   * that it was based on, are committed.
-   */
+  /** The response to the command. Send it only after `records` and all earlier metadata records are committed. */
   readonly response: Response;
 }
 
 /**
- * Sent when a node becomes the active controller. Sets the cluster id and completes its
- * predecessor's decisions.
+ * The first command of a newly active controller. It sets the id of a new cluster, and completes
+ * any leader elections that the previous controller left unfinished.
  */
 export interface Activate {
   readonly kind: 'activate';
@@ -162,7 +159,11 @@ export interface DegradeBroker {
   readonly kind: 'degradeBroker';
   readonly brokerId: BrokerId;
   readonly degradation: Degradation | undefined;
-  /** True unless an operator asked. Automatic commands never override an operator, or degrade a second broker. */
+  /**
+   * True if the controller itself issued the command, and not an operator. An automatic command
+   * never overrides an operator's choice, and never marks a broker as degraded while another broker
+   * is.
+   */
   readonly isAutomatic: boolean;
 }
 
@@ -173,7 +174,7 @@ export interface DecommissionBroker {
   readonly isActive: boolean;
 }
 
-/** Ends a decommission: removes the broker, also if it runs. Refused while it has replicas. */
+/** Completes a decommission by unregistering the broker, even a running one. Refused while it has replicas. */
 export interface RetireBroker {
   readonly kind: 'retireBroker';
   readonly brokerId: BrokerId;
@@ -291,8 +292,9 @@ export interface PartitionProposal {
   readonly partitionEpoch: PartitionEpoch;
   readonly isr: readonly { readonly brokerId: BrokerId; readonly brokerEpoch: BrokerEpoch }[];
   /**
-   * If true, the leader does not yet agree to complete the partition's reassignment, because an
-   * in-sync replica that would be removed may not know of this leader yet. Default: false.
+   * If true, this ISR change must not complete the partition's reassignment. The leader sets it
+   * while a replica that would be removed may still believe itself to be the leader. Default:
+   * false.
    */
   readonly keepsMove?: boolean;
 }
@@ -320,10 +322,7 @@ export interface ReportReplicas extends OfBroker {
     readonly topicId: Uuid;
     readonly partition: number;
     readonly offline: boolean;
-    /**
-     * Whether recovery at start-up has truncated the replica's log, so that synced records may be
-     * missing (`partition-commands.ts`).
-     */
+    /** Whether the replica may lack fsynced records, because recovery truncated its log at start-up. */
     readonly mayLack: boolean;
     /**
      * For a report of a truncated log (`mayLack`), the leader epoch in which the broker made it.
@@ -395,8 +394,8 @@ export interface SetReplicationFactor {
 
 export interface SetReplicationFactorAnswer {
   /**
-   * The moves to the new replication factor. Partitions that have it already, or are moving to it
-   * for another reason, are left out.
+   * The reassignments that change the replication factor. A partition is left out if it already has
+   * the wanted number of replicas, or will have it after an unrelated running reassignment.
    */
   readonly moves: readonly {
     readonly topic: string;
@@ -452,7 +451,7 @@ export interface ElectFirst {
 }
 
 export interface ElectFirstAnswer {
-  /** More partitions could get their first leader now. */
+  /** Whether more new partitions are ready to get their first leader, so that the command should be repeated. */
   readonly isMore: boolean;
 }
 
@@ -512,11 +511,11 @@ export interface AlterSecurity {
 export interface ClaimChange {
   readonly kind: 'claimChange';
   readonly subjects: readonly string[];
-  /** A hash of the admin change. Changes with the same digest do not conflict with each other. */
+  /** A hash of the admin change's content. Two changes with equal hashes do the same, and so never conflict. */
   readonly digest: number;
   /**
-   * The sequence number at which the admin change's optimistic lock is checked. It conflicts only
-   * with changes of the same resources that have a higher sequence number.
+   * Admin changes are numbered in sequence. This change is refused if a change with a number above
+   * `after` has touched the same resources.
    */
   readonly after: number;
 }
@@ -524,10 +523,7 @@ export interface ClaimChange {
 export interface ClaimChangeAnswer {
   /** The sequence number of the admin change that conflicts with this one; 0 if there is no conflict. */
   readonly conflict: number;
-  /**
-   * The sequence number of the latest optimistic lock (claim) of any admin change. Without a
-   * conflict, that is the lock that was just taken.
-   */
+  /** The sequence number of the cluster's latest admin change. Without a conflict, that is the caller's change. */
   readonly sequence: number;
 }
 
@@ -551,12 +547,12 @@ export interface CommitPointers {
 export interface ChangeArchive {
   readonly kind: 'changeArchive';
   /**
-   * The archive's generation and round of garbage collection, as the sender saw them. The command
-   * is refused if either has changed.
+   * The cluster's folder in the object store, and its count of garbage collections, as the sender
+   * last saw them. The command is refused if either has changed.
    */
   readonly scope: ArchiveScope | undefined;
   readonly record: ArchiveChange | PointChange;
-  /** Allows a reset of the archive even if tiered logs then lose the records that only the object store has. */
+  /** Allows starting over with an empty archive, even if tiered records that are on no broker's disk are then lost. */
   readonly dropsRemoteParts?: boolean;
 }
 
@@ -589,7 +585,7 @@ export interface RestoreFromPoint {
 
 export type Nothing = Readonly<Record<never, never>>;
 
-/** The decision of a command that has no answer, and whose records share one log entry. */
+/** Builds the result of a controller command that writes `records` atomically, and has an empty response. */
 export const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
   records,
   atomic: true,

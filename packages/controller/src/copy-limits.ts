@@ -21,10 +21,10 @@ export interface LedCopies {
     readonly topicId: string;
     readonly partition: number;
     readonly target: BrokerId;
-    /** The throttles that apply to copying this new replica, as keys of `LedCopies.shares`. */
+    /** The ids of the rate limits that apply to copying this new replica. Each id is a key of `shares`. */
     readonly limits: readonly string[];
   }[];
-  /** This leader's part of each limit, in bytes per second. */
+  /** The bytes per second that this leader may use of each rate limit, which it may share with other leaders. */
   readonly shares: ReadonlyMap<string, number>;
 }
 

@@ -1,7 +1,7 @@
 /**
- * `decide` turns a command and an image into records and an answer, or throws an `ApiError`. It
- * changes nothing and does not depend on time: `sessions.ts` and `hand-back.ts` handle everything
- * timed and send commands.
+ * The controller's core: `decide` takes a command and the cluster metadata, and returns the
+ * metadata records to write and the response, or throws an `ApiError`. It is a pure function.
+ * Timeouts are tracked elsewhere (`sessions.ts`, `hand-back.ts`), and arrive here as commands.
  */
 import { decideActivation } from './activation.ts';
 import { decideChangeArchive, decideCommitPointers } from './archive-commands.ts';

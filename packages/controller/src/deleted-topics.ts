@@ -1,10 +1,9 @@
 /**
- * The ids of the last 10,000 deleted topics. They prove that a directory belongs to a deleted
- * topic, and not to one that an image does not have yet. Immutable. The content depends only on the
- * log, not on whether it was replayed or restored from a snapshot.
+ * An immutable set of the ids of the last 10,000 deleted topics. A broker that finds the directory
+ * of an unknown topic uses it to tell a deleted topic from a new one that its metadata still lacks.
  *
- * Each deletion copies only a small set of recent ids, which is merged into the others from time to
- * time.
+ * To make additions cheap, recent ids are kept in a small set, which is merged into the large one
+ * from time to time. The content is the same whether it was built from the log or a snapshot.
  */
 import type { Uuid } from '@relevo/base/ids';
 
@@ -13,8 +12,8 @@ const RECENT_MAX = 256;
 
 interface Contents {
   /**
-   * The ids of deleted topics, except the most recent ones, each with its position in the order of
-   * deletion. Entries with a position below `from` have expired, and are ignored.
+   * Maps the id of each deleted topic to its sequence number in the order of deletion. Entries with
+   * a number below `from` have expired. The most recent deletions are kept in a separate set.
    */
   readonly older: ReadonlyMap<Uuid, number>;
   readonly from: number;

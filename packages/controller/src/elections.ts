@@ -41,10 +41,10 @@ import type { TopicSettings } from './topic-config.ts';
 
 export type BrokerCondition = 'eligible' | 'stopping' | 'gone';
 
-/** The condition of each broker, as it will be after the current decision. */
+/** Tells whether a broker will be eligible to lead, stopping or gone once the current command is committed. */
 export type Conditions = (broker: BrokerId) => BrokerCondition;
 
-/** The condition of each broker according to the image, unless `changed` overrides it. */
+/** Returns a lookup of whether a broker is eligible to lead, stopping or gone. `changed` overrides `image`. */
 export function conditionsOf(
   image: ClusterImage,
   changed?: ReadonlyMap<BrokerId, BrokerCondition>,
@@ -74,15 +74,15 @@ export interface Candidacy {
   /** The current leader, or `NO_BROKER`. */
   readonly leader: BrokerId;
   readonly conditions: Conditions;
-  /** Default: no broker is degraded. */
+  /** Whether a broker is marked as too slow, so that it is elected only as a last resort. Default: none is. */
   readonly isDegraded?: (id: BrokerId) => boolean;
   /** The topic's unclean.leader.election.enable. */
   readonly uncleanAllowed: boolean;
   /** Elect the preferred replica if possible. */
   readonly wantPreferred?: boolean;
   /**
-   * The topic's ranking of racks for its leaders. With `wantPreferred`, a replica also takes over
-   * if its rack ranks higher than the current leader's. Default: all racks rank equally.
+   * The topic's `leader.preferred.racks`. In a preferred leader election, a replica can also take
+   * over if its rack is listed before the current leader's rack. Default: no preference.
    */
   readonly racks?: RackPolicy;
 }
@@ -163,16 +163,14 @@ export interface PartitionChange {
   readonly isr?: readonly BrokerId[];
   /** The new list of replicas whose logs cannot be used. Default: unchanged. */
   readonly offline?: readonly BrokerId[];
-  /**
-   * Replicas that may have lost records. They cannot be in `elr`, and stay in sync only if `isr`
-   * lists them. Default: none.
-   */
+  /** Replicas that may have lost records, and so must not be eligible leader replicas (ELR). Default: none. */
   readonly lost?: readonly BrokerId[];
   readonly conditions: Conditions;
   readonly rules: ElectionRules;
   /**
-   * Whether the partition's leader consents to completing its reassignment: the leader has proposed
-   * this change, and the replicas to be removed know who leads. Default: false.
+   * True if the partition's leader has proposed this change, and confirms that no replica about to
+   * be removed still believes itself to be the leader. A reassignment may then complete. Default:
+   * false.
    */
   readonly isHandOver?: boolean;
   readonly wantPreferred?: boolean;
@@ -247,10 +245,9 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
 type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
 
 /**
- * Whether a reassignment needs the leader's consent to remove this in-sync replica. That is so if
- * the replica may believe that it leads: once records were committed without it, it would report a
- * stale end offset to clients. Invariant P7 allows reporting that offset only while no other leader
- * can have been elected.
+ * Whether a reassignment may remove this in-sync replica only at the leader's request. That is so
+ * if the replica might believe that it is the leader. After its removal, records would be committed
+ * without it, and it would report a stale end offset to clients (invariant P7).
  */
 export const mustHandOver = (id: BrokerId, { image, conditions, rules }: Circumstances): boolean =>
   rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);

@@ -70,7 +70,7 @@ export const TRANSACTIONS_LEVEL = 5;
 /** From this `metadata.version` on, the cluster supports share groups and per-group settings. */
 export const SHARE_GROUPS_LEVEL = 5;
 
-/** From this level on, a damaged replica asks the other replicas for single batches. */
+/** From this feature level on, a replica repairs its damaged batches by fetching them from other replicas. */
 export const REPAIR_LEVEL = 5;
 
 /** From this level on, batches may be larger than 8 MiB. */
@@ -79,7 +79,7 @@ export const LARGE_BATCHES_LEVEL = 6;
 /** From this level on, `cleanup.policy` may be empty or in any order, and values of topic settings may be long. */
 export const ALL_SETTINGS_LEVEL = 6;
 
-/** From this level on, directories get names that are portable to macOS and Windows on every disk. */
+/** From this feature level on, partition directories always get names that also work on macOS and Windows. */
 export const PORTABLE_NAMES_LEVEL = 6;
 
 /** From this level on, brokers call each other through the service `Peers`, and never through services for clients. */
@@ -100,7 +100,7 @@ export const SECURITY_LEVEL = 9;
  */
 export const JOURNAL_LEVEL = 10;
 
-/** From this level on, brokers coordinate idempotency keys, and know the calls behind the HTTP API. */
+/** From this feature level on, all brokers support the HTTP API, including its idempotency keys. */
 export const HTTP_LEVEL = 10;
 
 /**
@@ -115,10 +115,7 @@ export const HAND_OVER_LEVEL = 12;
  */
 export const VACANT_VOTES_LEVEL = 12;
 
-/**
- * From this level on, admin changes take optimistic locks (claims) on what they change, so that
- * late ones can be refused.
- */
+/** From this feature level on, a delayed admin change cannot overwrite a later change of the same resource. */
 export const CLAIMS_LEVEL = 12;
 
 /**
@@ -127,7 +124,10 @@ export const CLAIMS_LEVEL = 12;
  */
 export const MQTT_LEVEL = 11;
 
-/** From this level on, the metadata has deleted users and the owners of dead-letter topics, and MQTT sessions can be deleted. */
+/**
+ * From this feature level on, the metadata records which users were deleted, and which user
+ * configured each dead-letter topic. MQTT sessions can also be deleted.
+ */
 export const OWNERS_LEVEL = 12;
 
 /**
@@ -148,10 +148,10 @@ export const MQTT_EPOCHS_LEVEL = 12;
 /** From this level on, a deleted topic can be kept and restored. */
 export const UNDO_LEVEL = 13;
 
-/** From this level on, the cluster uses its object store. An older leader would not know of the records there. */
+/** The feature level for tiered storage and backups. Older leaders would miss the records in the object store. */
 export const ARCHIVE_LEVEL = 13;
 
-/** From this level on, the metadata has schemas, and all brokers check payloads. */
+/** From this feature level on, the schema registry works, and all brokers can validate records against schemas. */
 export const SCHEMAS_LEVEL = 14;
 
 /**
@@ -164,15 +164,15 @@ export const ZONES_LEVEL = 14;
 export const MIRRORS_LEVEL = 15;
 
 /**
- * From this feature level on, the object store may hold formats that older nodes do not know:
- * partial restore points, repaired manifests, redacted copies and cluster heartbeats.
+ * From this feature level on, nodes may write newer kinds of objects to the object store, which
+ * older nodes do not understand. Examples are backups that are incomplete or have been repaired.
  */
 const STORE_UPKEEP_LEVEL = 16;
 
 export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
-/** From this feature level on, brokers can ask a leader for the end offset of a deleted topic or a leader epoch. */
+/** From this feature level on, a leader can be asked where a leader epoch ends, or where a deleted topic ends. */
 export const HIDDEN_ENDS_LEVEL = 18;
 
 /** From this level on, the controller takes several admin changes in one call. */
@@ -181,19 +181,19 @@ export const CHANGE_BATCHES_LEVEL = 18;
 /** From this feature level on, all brokers enforce `erasure.deadline.ms`. */
 export const ERASURE_LEVEL = 16;
 
-/** From this feature level on, a topic can be frozen, be truncated by a mirror, and track forks of its history. */
+/** The feature level for `topic.frozen`, and for truncating mirrored topics to a consistent point in a failover. */
 export const TIMELINES_LEVEL = 17;
 
 export const hasTimelines = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= TIMELINES_LEVEL;
 
-/** From this level on, the schema registry has contexts and unchecked schemas. */
+/** From this feature level on, the schema registry has contexts (namespaces), and can import unparsable schemas. */
 export const CONTEXTS_LEVEL = 18;
 
 /** From this feature level on, brokers report their network latency, and slow ones can lose their leaderships. */
 export const DEGRADATION_LEVEL = 19;
 
-/** What this version supports. */
+/** The range of levels that this version of Relevo supports for each feature. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
   [METADATA_VERSION, { min: 0, max: 19 }],
 ]);

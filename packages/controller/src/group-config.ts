@@ -74,8 +74,8 @@ export const SHARE_ROWS = {
   },
   partitionMaxRecordLocks: {
     name: 'share.partition.max.record.locks',
-    // At this maximum, the state of all locked records still fits into one write of the share
-    // coordinator.
+    // The upper limit is 10,000 so that the share coordinator can store the state of all locked
+    // records in a single write.
     schema: integer(1, 10_000).default(2000),
     text: 'The most records in flight per partition.',
   },
@@ -138,7 +138,7 @@ export function shareSettingsOf(
   if (known !== undefined) return known;
   const settings = { ...defaults };
   for (const [name, value] of config) {
-    // A newer controller may allow settings and values that this node does not know.
+    // Ignore unknown settings and values: a controller of a newer version may have stored them.
     const setting = SETTINGS.get(name);
     if (setting === undefined) continue;
     const meaning = setting.syntax ? setting.syntax.parse(value) : meaningOf(setting.kind, value);

@@ -77,8 +77,8 @@ export class HandBackSchedule {
     for (const { topic, partition, after } of delta.partitions) {
       this.#look(image, topic, partition, after, nowMs);
     }
-    // Check the partitions of changed brokers too: a broker that registers again stays in sync, and
-    // can lead again once it is unfenced.
+    // Also check the partitions of brokers whose state has changed. A restarted broker may still be
+    // in the ISR, so unfencing it makes it able to lead without any change to the partition.
     this.#lookAtBrokers(new Set(delta.brokers.map(({ after }) => after.id)), image, nowMs);
     const isDefaultNew = this.#defaultRacks !== this.#defaults.leaderPreferredRacks;
     this.#defaultRacks = this.#defaults.leaderPreferredRacks;
@@ -122,8 +122,8 @@ export class HandBackSchedule {
     nowMs: number,
   ): void {
     const { leader, replicas, isr, offline } = state;
-    // The preferred replica stays a candidate even while its log is offline, so that the delay
-    // before its election does not restart.
+    // The preferred replica must qualify for some time before it is elected. Let it qualify even
+    // while its log is offline, so that this waiting time does not start over.
     const mayLead = (id: BrokerId): boolean =>
       isr.includes(id) &&
       isEligible(image, id) &&
@@ -150,7 +150,7 @@ export class HandBackSchedule {
     if (nowMs < this.#nextRoundMs) return [];
     const found: Waiting[] = [];
     for (const { topicId, partition, sinceMs } of this.#candidates.values()) {
-      // Candidates are sorted by age, so none of the following is due either.
+      // The partitions that have waited longest come first, so stop at the first that is not due.
       if (sinceMs + this.#options.delayMs > nowMs) break;
       found.push({ topicId, partition });
       if (found.length === this.#options.roundSize) break;
@@ -159,7 +159,7 @@ export class HandBackSchedule {
     return found;
   }
 
-  /** When `due` will next return partitions; undefined if none waits for its preferred leader. */
+  /** Returns the time at which the next preferred leader election is due, or undefined if none is pending. */
   nextDeadlineMs(): number | undefined {
     const first = this.#candidates.values().next().value;
     if (first === undefined) return undefined;

@@ -31,7 +31,7 @@ function hashOfObject(value: object): number {
   if (value instanceof Map || value instanceof LayeredMap || value instanceof Set)
     return unordered(value.entries());
   if (Symbol.iterator in value) return ordered(value as Iterable<unknown>);
-  // Private fields cannot be hashed, so an instance of a class must be iterable.
+  // Only plain objects may get here: `Object.entries` would miss a class instance's private fields.
   assert(value.constructor === Object, 'a class in the image is iterable');
   return unordered(Object.entries(value));
 }

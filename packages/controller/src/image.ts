@@ -23,17 +23,14 @@ export interface ClusterImage extends MetadataState {
   readonly term: Term;
 }
 
-/** The image before the first record. The type of `FIELDS` guarantees that no field is missing. */
+/** The cluster metadata before any record of the metadata log has been applied. */
 export const EMPTY_IMAGE = {
   index: logIndex(0),
   term: term(0),
   ...Object.fromEntries(Object.entries(FIELDS).map(([name, { empty }]) => [name, empty])),
 } as ClusterImage;
 
-/**
- * True if the partition still waits for its first leader. Losing a leader increments the epoch, so
- * 0 means there was none.
- */
+/** Whether the partition has never had a leader. One that has lost its leader has a leader epoch above 0. */
 export const isNeverLed = ({ leader, leaderEpoch }: PartitionImage): boolean =>
   leader === NO_BROKER && leaderEpoch === 0;
 

@@ -1,6 +1,6 @@
 /**
- * Invariants of every image after every log entry. Replay asserts the cheap ones; tests and the
- * simulator use this to check everything.
+ * Checks all invariants of the cluster metadata, for tests and the simulator. A real node checks
+ * only the cheap ones, while it applies the metadata log.
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';

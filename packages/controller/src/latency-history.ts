@@ -42,6 +42,6 @@ export class LatencyHistory {
   }
 }
 
-/** Returns 0 for no values. The median of two values is the higher one. */
+/** Returns the given quantile (0.5 for the median) without interpolating, or 0 if `values` is empty. */
 export const quantile = (values: readonly number[], share: number): number =>
   values.toSorted((a, b) => a - b)[Math.floor(values.length * share)] ?? 0;

@@ -1,4 +1,4 @@
-/** What brokers ask the controller to change about mirrors. */
+/** The requests with which brokers ask the controller to change mirrors, which copy topics from other clusters. */
 import type { Timeline } from '@relevo/domain/timeline';
 import type {
   Cut,
@@ -48,7 +48,7 @@ export interface FollowedTopic {
 
 export interface MomentCommit {
   readonly moment: Omit<MirrorMoment, 'kind'> | undefined;
-  /** Each topic's offsets at the mirror's new failover point. Topics created after that point are not listed. */
+  /** For each topic, the offsets that a failover would roll it back to. Topics newer than that state are omitted. */
   readonly topics: readonly {
     readonly topicId: string;
     readonly moment: TopicMoment | undefined;
@@ -57,9 +57,15 @@ export interface MomentCommit {
 
 export interface TopicTransition {
   readonly topicId: string;
-  /** An offset per partition: the source's log end for a `promote` event, or where to truncate for `rewound`. */
+  /**
+   * One offset per partition. In a `promote` event, the mirror must copy up to this offset before
+   * the topic becomes writable. In a `rewound` event, the log is truncated to it.
+   */
   readonly ends: readonly number[];
-  /** Where the topic's logs are truncated. A `failOverToMoment` event uses only the field `savedTopic`. */
+  /**
+   * The offsets to which the mirrored topic is truncated, and the topic that keeps the removed
+   * records. A `failOverToMoment` event takes only that topic from here.
+   */
   readonly cut: Cut | undefined;
   /** The topic's id in the source cluster. Only the `rejoin` event uses it. */
   readonly sourceTopicId: string;
@@ -106,12 +112,12 @@ export interface CheckpointProposal {
    * not assign them again. Used only once the partition is ready for promotion (sealed).
    */
   readonly lastProducerId: number;
-  /** The id for the topic's new branch of history, used if this checkpoint makes the mirrored topic writable. */
+  /** A new timeline id, used if the mirrored topic now becomes writable, and so starts to diverge from its source. */
   readonly timelineId: string;
 }
 
 export interface CommitCheckpoints {
   readonly kind: 'commitCheckpoints';
-  /** The new checkpoints, at most one per partition. Outdated ones are ignored. */
+  /** The new copy state of mirrored partitions, at most one entry per partition. Outdated entries are ignored. */
   readonly proposals: readonly CheckpointProposal[];
 }

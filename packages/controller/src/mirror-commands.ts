@@ -48,9 +48,9 @@ import { restorationOf } from './undo-commands.ts';
 
 const MIRRORS_MAX = 100;
 /**
- * When a mirrored topic becomes writable, this cluster's producer id counter jumps past the
- * producer ids in its logs. Ids whose counter part (`serialOf`) reaches this limit are ignored, so
- * that a source cluster cannot exhaust the counter.
+ * When a mirrored topic becomes writable, this cluster advances its producer id counter past the
+ * ids in the copied records, so as not to issue them again. It never advances beyond this value, so
+ * that a source cluster with huge ids cannot exhaust the counter.
  */
 const PASSED_SERIAL_MAX = 2 ** 31;
 
@@ -169,8 +169,8 @@ function follow(
   const settings = { kind: 'alterTopicConfig', topic: name, set: config, unset } as const;
   const growth = { kind: 'createPartitions', topic: name, partitions, seed } as const;
   return [
-    // Adopt the source's timeline (history id), unless the local topic predates timelines. Its
-    // consumers know such a topic by its topic id, which must stay valid.
+    // Copy the source topic's timeline, the id by which consumers recognize its history. A local
+    // topic from an older version has none, and gets none: its consumers use the topic id instead.
     ...(topic.history.timeline && topic.history.timeline.id !== timeline?.id
       ? putOn(image, topic.id, timeline)
       : []),
@@ -209,8 +209,8 @@ function transition(
     ];
   });
   if (event === 'rejoin') {
-    // Forget formerly mirrored topics that were deleted in this cluster, so that they are mirrored
-    // again.
+    // A mirror remembers the topics that were deleted locally, so as not to create them again. Drop
+    // those entries when mirroring resumes after a failover, so that the topics are copied again.
     const forgotten = topicsOfMirror(image, mirror.name)
       .filter(({ name, phase }) => phase === 'promoted' && !image.topicsByName.has(name))
       .map((entry) => ({ ...entry, removed: true }));
@@ -321,10 +321,9 @@ export function decideCommitCheckpoints(
 }
 
 /**
- * Returns the metadata records that make a mirrored topic writable, once copying has ended for good
- * in all its partitions. Like a restored topic, it gets new leader epochs. By the epoch, a leader
- * tells copied batches from new batches, and so does not take a new batch for a duplicate of one
- * from the source cluster's producers.
+ * Returns the metadata records that make a mirrored topic writable, once copying has ended in all
+ * its partitions. They start new leader epochs, so that a leader can tell copied batches from new
+ * ones. Otherwise it could drop a new batch as a duplicate of a copied batch.
  */
 function promotion(image: ClusterImage, topicId: Uuid, timelineId: string): MetadataRecord[] {
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
@@ -354,8 +353,8 @@ function nextTimeline(
       Math.min(finalOffset, ...aborted.map(({ firstOffset }) => firstOffset)),
     ),
   };
-  // A topic that was mirrored by an older version has no timeline (history id). Consumers may know
-  // it by the source's topic id or by the local one, so record both ids as ancestors.
+  // Consumers recognize a topic's history by its timeline id. A topic mirrored by an older version
+  // has none, so they use the source's topic id or the local one. Record both as earlier timelines.
   const parent = topic.history.timeline ?? branch(firstTimeline(sourceTopicId), topic.id, fork);
   return branch(parent, id, fork);
 }

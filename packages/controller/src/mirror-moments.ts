@@ -1,6 +1,6 @@
 /**
- * The controller's part in a mirror's moments. A moment is a state of the source that the copy can
- * go back to in a failover; `@relevo/mirrors` finds them, and the metadata has the latest.
+ * Stores each mirror's failover point ("moment") in the metadata. That is the latest consistent
+ * state of the source cluster that has been fully copied. A failover can roll the copy back to it.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from './image.ts';
@@ -32,7 +32,7 @@ export const NO_MOMENT: MirrorMoment = {
   hasAllTopics: false,
 };
 
-/** The offsets to fail over to for a topic that was created after the mirror's failover point. */
+/** The offsets of an empty topic. A failover uses them for a topic that is newer than the state it rolls back to. */
 export const EMPTY_AT_MOMENT: TopicMoment = {
   starts: [0],
   stables: [0],
@@ -40,10 +40,10 @@ export const EMPTY_AT_MOMENT: TopicMoment = {
   isReached: true,
 };
 
-/** Builds the id for a snapshot of a mirror source's coordinator state. The metadata index orders these ids. */
+/** Builds the id for a mirror's snapshot of its source's groups. The prefix tells which of two ids is older. */
 export const stateIdAt = ({ index }: ClusterImage, unique: string): string => `${index}-${unique}`;
 
-/** Whether a snapshot of the source cluster's coordinator state is older than any that a failover could use. */
+/** Whether a mirror's snapshot of the source cluster's groups has been superseded, or its mirror was removed. */
 export function isObsoleteState(image: ClusterImage, mirror: string, stateId: string): boolean {
   const inUse = image.mirrors.has(mirror)
     ? (image.mirrorMoments.get(mirror) ?? NO_MOMENT).stateId
@@ -68,7 +68,10 @@ export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
       stateId: stateIdAt(image, ''),
     }));
 
-/** Stores a mirror's new failover point ("moment"). Throws while a failover to the current one is running. */
+/**
+ * Stores a mirror's new failover point: the consistent state of the source cluster that a failover
+ * would roll back to. Throws if the request is outdated, or a failover is running.
+ */
 export function commitMoment(
   image: ClusterImage,
   mirror: string,
@@ -77,8 +80,9 @@ export function commitMoment(
   const entries = topicsOfMirror(image, mirror);
   const isLive = ({ topicId }: MirroredTopic): boolean => image.topicsById.has(topicId);
   const given = new Map(topics.map((one) => [one.topicId, one.moment]));
-  // Detect a failover point with lower offsets than the stored one, which a deposed mirror
-  // coordinator may send. Compaction may already have removed records that it needs.
+  // The offsets that a failover would truncate a topic to must never decrease, because compaction
+  // may already have run up to the stored ones. A deposed mirror coordinator may send lower
+  // offsets.
   const goesBack = ({ topicId, moment: held }: MirroredTopic): boolean => {
     const next = given.get(topicId);
     return (
@@ -93,8 +97,8 @@ export function commitMoment(
     )
   )
     throw new ApiError('NOT_COORDINATOR', `the moment of mirror "${mirror}" has changed meanwhile`);
-  // When a former source cluster becomes the mirror (a rejoin), its own state is the first failover
-  // point. Topics that it has only received from the other cluster count as empty at that point.
+  // In a rejoin, the former source cluster becomes the mirror. Until it has caught up, a failover
+  // would roll it back to its own old state, in which the other cluster's new topics were empty.
   const rejoins = ({ topicId, phase }: MirroredTopic): boolean =>
     phase === 'rejoining' && given.has(topicId);
   if (entries.some(rejoins))
@@ -110,13 +114,16 @@ export function commitMoment(
   ];
 }
 
-/** Clears `hasAllTopics` when a mirror's topic selection changes, as it may now match long-existing topics. */
+/**
+ * Call this when a mirror's topic filter changes. It notes that the stored failover offsets may no
+ * longer cover all topics, because the filter may now match further, existing topics.
+ */
 export function selectionChanged(image: ClusterImage, mirror: string): MetadataRecord[] {
   const moment = image.mirrorMoments.get(mirror);
   return moment?.hasAllTopics === true ? [{ ...moment, hasAllTopics: false }] : [];
 }
 
-/** Returns the offsets to which a failover truncates the topic; none if it has no usable failover point. */
+/** Returns the offsets to which a failover truncates a mirrored topic. The lists are empty if none are known. */
 export function cutAt(mirror: MirrorMoment | undefined, { moment }: MirroredTopic): Cut {
   if (mirror === undefined) return NO_CUT;
   const { timeMs, committed } = mirror;

@@ -1,4 +1,4 @@
-/** Which settings of a mirrored topic come from its source, and the checks of commands for mirrors. */
+/** Validates commands that change mirrors, and lists the topic settings that a mirror copies from its source. */
 import { ApiError } from '@relevo/base/errors';
 import { METADATA_VERSION, MIRRORS_LEVEL, TIMELINES_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';

@@ -117,7 +117,7 @@ function changeFor(
   if (target.topicId === undefined && target.replicas.length > 0)
     budget.take(labelOf(topic), to, targetOf(known));
   if (isNeverLed(known)) {
-    // A partition that never had a leader has nothing to copy, so its move ends at once.
+    // A partition that never had a leader is empty, so its reassignment completes at once.
     const moved = afterMove(assignment);
     return {
       kind: 'partitionChange',

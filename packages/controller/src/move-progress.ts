@@ -52,8 +52,8 @@ export function progressOfMoves(
   defaults: TopicSettings,
   { waitingBytes = 0, topics = [] }: { waitingBytes?: number; topics?: readonly string[] } = {},
 ): MovesProgress {
-  // Backlogs are also summed per leader, because its copies share its spare bandwidth: when one is
-  // done, the remaining ones get faster.
+  // Also sum the bytes left to copy per leader. A leader's reassignments share its bandwidth, so
+  // the remaining time of each depends on that sum.
   const byLeader = new Map<BrokerId, Backlog>();
   const all: Backlog = { bytes: waitingBytes, bytesPerSecond: 0 };
   const measured = [...movingPartitions(image)].map((moving) => {

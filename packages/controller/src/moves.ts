@@ -44,10 +44,7 @@ export const isNewReplica = (partition: PartitionImage, id: BrokerId): boolean =
 export const removingOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
   move === undefined ? [] : replicas.slice(move.to.length);
 
-/**
- * The partition's replication factor; during a move, the one from before it. With fewer in-sync
- * replicas, the partition is under-replicated.
- */
+/** Returns the partition's replication factor. During a reassignment, that is the original number of replicas. */
 export const replicationFactorOf = ({ replicas, move }: Assignment): number =>
   (move?.from ?? replicas).length;
 
@@ -78,10 +75,9 @@ export interface Copies {
 }
 
 /**
- * Whether a reassignment can complete by removing its old replicas. All new replicas must be in
- * sync and live. Also, the partition must end up with no fewer healthy replicas than it has without
- * the new ones, unless the target is too small for that. So replicas that were out of sync anyway
- * do not delay it. `minIsr` is the target's minimum in-sync count.
+ * Whether a reassignment can complete by removing its old replicas. All added replicas must be live
+ * and in sync. Also, the partition must be left with as many in-sync replicas as it had originally,
+ * unless the replication factor is being lowered. `minIsr` is the minimum ISR size afterwards.
  */
 export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: number): boolean {
   const adding = addingOf(assignment);
@@ -92,8 +88,8 @@ export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: numbe
   const keeps = (ids: readonly BrokerId[], enough: number): boolean =>
     ids.filter((id) => to.includes(id)).length >=
     Math.max(1, Math.min(ids.length - adding.length, enough));
-  // A cancelled reassignment returns to the original replicas. One of them in sync is enough, so
-  // that the cancel does not wait for replicas that are down.
+  // A cancellation moves the partition back to its original replicas. Require only one of them to
+  // be in sync, so that it can complete while the others are down.
   const serving = assignment.move?.reason === 'cancel' ? 1 : to.length;
   return keeps(copies.serving, serving) && keeps(copies.complete, minIsr);
 }

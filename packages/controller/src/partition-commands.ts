@@ -82,8 +82,8 @@ export function decideAlterPartitions(
     });
     const record = change ?? unchanged(topic.id, proposal.partition, known);
     records.push(record);
-    // An ISR change starts a new leader epoch if it completes a reassignment, or replaces a leader
-    // that resigns or is shutting down.
+    // Tell the leader if its ISR change has started a new leader epoch. That happens if the change
+    // completes a reassignment, or if the leader is resigning or shutting down.
     if (record.leader !== undefined) return refused('NEW_LEADER_ELECTED');
     return accepted(known, record);
   });
@@ -183,10 +183,10 @@ export function decideReportReplicas(
     const topic = image.storedTopics.get(topicId);
     const known = topic?.partitions[partition];
     const key = `${topicId}-${partition}`;
-    // The topic was deleted, or the replica is on another broker now.
+    // Ignore the report if the topic was deleted, or the replica has moved to another broker.
     if (topic === undefined || known?.replicas.includes(brokerId) !== true) continue;
-    // Ignore a report that a log was truncated if it was made in another leader epoch. What a
-    // broker reports about such a log depends on who leads, and that may have changed.
+    // After recovery has truncated a log, its broker decides whether the replica is usable based on
+    // who leads the partition. So ignore such a report if the leader epoch has changed since.
     if (mayLack && leaderEpoch !== undefined && leaderEpoch !== known.leaderEpoch) continue;
     const isOffline = known.offline.includes(brokerId);
     if (records.has(key) || !(isOffline || offline || mayLack)) continue;
@@ -208,7 +208,7 @@ export function decideReportReplicas(
   return { records: [...records.values()], atomic: false, response: { changed } };
 }
 
-/** True if another replica should have all acknowledged records. */
+/** Whether the ISR or the eligible leader replicas include a replica other than `replica` that is not offline. */
 const othersMayServe = ({ isr, elr, offline }: PartitionImage, replica: BrokerId): boolean =>
   [...isr, ...elr].some((id) => id !== replica && !offline.includes(id));
 

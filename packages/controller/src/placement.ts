@@ -37,7 +37,7 @@ export interface PlacementRequest {
   readonly seed: number;
   /** The topic's `min.insync.racks` and `leader.preferred.racks`. Default: neither is set. */
   readonly racks?: RackPolicy;
-  /** Brokers with this many replicas are chosen last, as far as racks allow. Default: no limit. */
+  /** Brokers with at least this many replicas are avoided, unless needed to spread over racks. Default: no limit. */
   readonly replicasMax?: number | undefined;
 }
 

@@ -14,8 +14,9 @@ function periodMs(ageMs: number): number {
 }
 
 /**
- * The restore points to delete, because they are past retention or thinned out with age. `points`
- * must be oldest first. The newest one never expires, nor does the newest whole one.
+ * Returns the restore points to delete: those past retention, and old ones that are too close in
+ * time to another. Always keeps the newest point, and the newest complete one. `points` is oldest
+ * first.
  */
 export function expiredPoints<
   Point extends Pick<PointChange, 'timeMs' | 'isRequested' | 'isPartial'>,
@@ -26,8 +27,8 @@ export function expiredPoints<
   return points.slice(0, -1).filter((point) => {
     const { timeMs, isRequested, isPartial } = point;
     const period = periodMs(nowMs - timeMs);
-    // One restore point is kept per period, but a complete one is never dropped in favour of a
-    // partial one.
+    // Keep the first restore point of each period, such as an hour. If that one is incomplete, keep
+    // the period's first complete point as well.
     const rivalMs = isPartial ? keptMs : keptWholeMs;
     const isSpare = !isRequested && Math.floor(timeMs / period) === Math.floor(rivalMs / period);
     if (point !== lastWhole && (isSpare || nowMs - timeMs >= retentionMs)) return true;

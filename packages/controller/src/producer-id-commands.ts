@@ -21,8 +21,8 @@ export const PRODUCER_ID_BLOCK = 1000;
 export const FIRST_PRODUCER_ID: ProducerId = producerId(1);
 
 /**
- * A producer id is a counter value followed by 21 random bits, which have this many values. That
- * leaves 2³² counter values whose ids are exact as JavaScript numbers.
+ * The number of possible values of a producer id's 21 random low bits. The high bits are a counter,
+ * which can reach 2³² before ids exceed JavaScript's safe integers.
  */
 const SALTS = 2 ** 21;
 
@@ -34,8 +34,8 @@ export const producerIdOf = (serial: number, salt: number): ProducerId =>
   producerId(serial * SALTS + Math.floor(salt * SALTS));
 
 /**
- * The counter value in a producer id, without the random low bits. Small ids come from versions
- * that added no random bits.
+ * Returns the counter in a producer id's high bits, dropping the random low bits. Older versions
+ * added no random bits, so their small ids are returned unchanged.
  */
 export const serialOf = (id: number): number => (id < SALTS ? id : Math.floor(id / SALTS));
 
@@ -56,8 +56,8 @@ export function restoreFence(image: ClusterImage, id: number): ApiError | undefi
   const first = image.archive?.firstProducerSerial ?? 0;
   const serial = serialOf(id);
   if (first === 0 || id < 0 || (serial >= first && serial < image.nextProducerId)) return undefined;
-  // An id above the known range gets a retriable error, because this broker's metadata may just be
-  // lagging.
+  // A producer id that seems not to have been issued yet gets a retriable error, because this
+  // broker's metadata may just be lagging.
   return new ApiError(
     serial < first ? 'PRODUCER_FENCED' : 'LEADER_NOT_AVAILABLE',
     `the cluster was restored from a backup, and has not issued producer id ${id} since: records ` +

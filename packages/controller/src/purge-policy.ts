@@ -11,8 +11,8 @@ import type { ClusterState } from './parts/cluster.ts';
 const RETENTION_DEFAULT_MS = 24 * 3_600_000;
 /**
  * Deleted topics are purged early when a disk's free space falls below this multiple of its reserve
- * (the free space below which appends are refused). Below twice the reserve, retention also stops
- * keeping unread records for consumer groups.
+ * (the free space below which appends are refused). It is above 2, so that deleted topics go first:
+ * at twice the reserve, retention starts to delete records that consumer groups have not read.
  */
 const RESERVES_FREE_MIN = 3;
 /**
@@ -26,7 +26,7 @@ const FREE_BYTES_MIN = 2 * 2 ** 20;
  */
 const SETTLE_MS = 10_000;
 
-/** How long deleted topics are kept, given `deleted.topic.retention.ms`. */
+/** Returns how long a deleted topic stays restorable. `setting` is `deleted.topic.retention.ms`, if set. */
 export function undoPeriodMs(image: ClusterState, setting: number | undefined): number {
   if (levelOf(image.features, METADATA_VERSION) < UNDO_LEVEL) return 0;
   return setting ?? (image.hasUndoByDefault ? RETENTION_DEFAULT_MS : 0);

@@ -17,7 +17,7 @@ import type { TopicSettings } from './topic-config.ts';
 import { labelOf } from './topic-image.ts';
 
 export interface RackPolicy extends RackRule {
-  /** The racks that should lead, the best first. */
+  /** The racks in which partition leaders should be (`leader.preferred.racks`), the most preferred first. */
   readonly preferred: readonly string[];
 }
 
@@ -81,7 +81,7 @@ export function handBackTarget(
   return isBetter || first === replicas[0] ? first : undefined;
 }
 
-/** Throws INVALID_CONFIG if new settings name an unknown rack, or would stop the writes to `topic` for good. */
+/** Throws INVALID_CONFIG if new settings name an unknown rack, or set `min.insync.racks` too high to be met. */
 export function checkRackSettings(
   image: ClusterImage,
   { before, after }: { readonly before: TopicSettings; readonly after: TopicSettings },

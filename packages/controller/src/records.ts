@@ -70,8 +70,9 @@ export type MetadataRecord =
   | AppliedChange;
 
 /**
- * The definitions of the image's fields, in the order of the snapshot: a part comes after the parts
- * that its records refer to.
+ * The definitions of all fields of the cluster metadata, in the order in which snapshots store
+ * them. Dependencies come first: for example, brokers come before the topics that have replicas on
+ * them.
  */
 export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...CLUSTER_FIELDS,
@@ -113,8 +114,8 @@ export type RecordOf<Kind extends RecordKind> = Extract<MetadataRecord, { kind: 
 type DefinitionOf<Kind extends RecordKind> = RecordDefinition<RecordOf<Kind>, MetadataDraft>;
 
 /**
- * The next image, while records are applied to it. Topics are not in `state`: they have their own
- * draft, which tracks the changed partitions.
+ * A mutable working copy of the cluster metadata, to which metadata records are applied. Topics
+ * have a separate working copy, which also tracks the changed partitions.
  */
 export interface MetadataDraft extends Draft<Omit<MetadataState, keyof TopicsState>> {
   readonly topics: TopicsDraft;
@@ -123,6 +124,6 @@ export interface MetadataDraft extends Draft<Omit<MetadataState, keyof TopicsSta
 export const definitionOf = <Kind extends RecordKind>(kind: Kind): DefinitionOf<Kind> =>
   RECORDS[kind];
 
-/** What is wrong with the record on its own; undefined if nothing is. */
+/** Checks a metadata record's fields, without looking at the cluster's state. Returns the problem, if any. */
 export const validateRecord = (record: MetadataRecord): string | undefined =>
   definitionOf(record.kind).validate(record);

@@ -1,10 +1,10 @@
-/** Checks that several commands use. */
+/** Validation helpers that several controller commands share. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import { nearest } from '@relevo/base/nearest';
 import type { ClusterImage, LiveTopic } from './image.ts';
 
-/** Refuses a broker that is not registered or has another epoch now. */
+/** Throws unless the broker is currently registered with the given broker epoch. */
 export function checkBroker(
   image: ClusterImage,
   { brokerId, brokerEpoch }: { readonly brokerId: BrokerId; readonly brokerEpoch: BrokerEpoch },

@@ -25,7 +25,7 @@ export interface BrokerDelta {
   readonly after: BrokerImage;
 }
 
-/** The changes from one image to a later one. Removed brokers are as before the change. */
+/** The differences between two versions of the cluster metadata. */
 export interface MetadataDelta extends TopicChanges {
   readonly from: LogIndex;
   readonly to: LogIndex;
@@ -46,7 +46,7 @@ export class ImageDelta {
     definitionOf(record.kind).replay(record, this.#draft);
   }
 
-  /** The image after all applied records, as of log entry `index` with `term`, and the changes. */
+  /** Returns the resulting cluster image and what has changed. `index` and `term` are those of the last log entry. */
   finish(index: LogIndex, term: Term): { image: ClusterImage; delta: MetadataDelta } {
     const base = this.#base;
     assert(index >= base.index, 'the index of an image never decreases', {
@@ -135,7 +135,7 @@ const sameBroker = (a: BrokerImage, b: BrokerImage): boolean =>
 const sameConfig = (a: ReadonlyMap<string, string>, b: ReadonlyMap<string, string>): boolean =>
   a.size === b.size && [...a].every(([name, value]) => b.get(name) === value);
 
-/** The whole image as a delta, for listeners that start later. */
+/** Returns a delta in which everything in `image` is new, to initialize a listener that missed earlier changes. */
 export const fullDelta = (image: ClusterImage): MetadataDelta => difference(EMPTY_IMAGE, image);
 
 function copyOnce(): MetadataDraft['writable'] {

@@ -1,6 +1,6 @@
 /**
- * A rewind removes committed records from the end of a topic's logs, on all replicas. Only a mirror
- * asks for one, after it has saved those records: in a failover, and when an old site rejoins.
+ * A rewind truncates committed records from a topic's logs, on all replicas. Only mirrors do that:
+ * in a failover, and when a former source becomes the mirror. They save the records first.
  */
 import type { ClusterImage } from './image.ts';
 import { NO_POINTER, pointerOf } from './parts/archive.ts';
@@ -9,7 +9,7 @@ import type { MetadataRecord } from './records.ts';
 import type { LiveTopic, StoredTopic } from './topic-image.ts';
 import { restorationOf } from './undo-commands.ts';
 
-/** A special `ArchivePointer.lastEpoch`: the log was truncated, but its index in the object store not yet. */
+/** A sentinel leader epoch. It marks a partition whose uploads still include records that a mirror has truncated. */
 const UNCUT_EPOCH = -2;
 
 export interface PartitionRewind {
@@ -26,7 +26,7 @@ export const rewindsOf = (topic: StoredTopic | undefined, partition: number): Pa
     }))
     .filter(({ offset }) => offset >= 0);
 
-/** Whether a mirror has truncated records of this batch. A replica with stale metadata may still have them. */
+/** Whether the batch has records that a mirror ordered to be truncated. A lagging replica may still hold them. */
 export const isRewound = (
   topic: StoredTopic | undefined,
   partition: number,

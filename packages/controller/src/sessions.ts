@@ -18,9 +18,9 @@ import { logIndex } from '@relevo/base/ids';
 import type { BrokerImage } from './image.ts';
 
 /**
- * The broker in the controller's own process is fenced only after this many session timeouts of
- * silence. It cannot be dead and is most likely just slow, but it may be unable to connect to its
- * own address.
+ * The session timeout is multiplied by this for the broker that runs in the controller's own
+ * process. That broker cannot be dead, so missing heartbeats most likely mean that it is slow. It
+ * still needs a timeout, because it may be unable to connect to its own address.
  */
 const OWN_SESSIONS = 4;
 
@@ -38,13 +38,13 @@ export interface Heartbeat {
   readonly metadataIndex: LogIndex;
   /** Duration of the last fsync, or of the current one so far; -1 if it failed. */
   readonly diskSyncMs: number;
-  /** Whether this heartbeat renews the session. Only one that acknowledges a recent controller reply does. */
+  /** Whether the heartbeat renews the session. It must show that the broker still gets the controller's replies. */
   readonly counts: boolean;
 }
 
 /**
- * What a heartbeat shows about its broker. With `diskFailed`, it cannot make anything durable, so
- * it must not lead. With `unknown`, it has no session in that epoch.
+ * The controller's conclusion from a heartbeat. `diskFailed`: the broker cannot fsync, and so must
+ * not lead. `unknown`: there is no session for that broker id and epoch.
  */
 export type SessionVerdict = 'alive' | 'diskFailed' | 'unknown';
 
@@ -71,8 +71,8 @@ export class BrokerSessions {
   #lastTickMs: number | undefined;
 
   /**
-   * `stretch` adjusts the session timeout. It must never shorten it, because a broker assumes that
-   * it may keep serving for the configured timeout after a heartbeat.
+   * `stretch` lengthens the session timeout under overload. It must never shorten the timeout,
+   * because a broker assumes that it may keep serving for the configured time after a heartbeat.
    */
   constructor(options: SessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
     this.#configuredMs = options.sessionTimeoutMs;
@@ -85,7 +85,7 @@ export class BrokerSessions {
     return this.#stretch(this.#configuredMs);
   }
 
-  /** How long this broker may be silent. */
+  /** Returns how long the broker may go without a heartbeat before its session expires. */
   timeoutOf(brokerId: BrokerId): number {
     return this.timeoutMs * (brokerId === this.#nodeId ? OWN_SESSIONS : 1);
   }
@@ -97,14 +97,14 @@ export class BrokerSessions {
     for (const { id, epoch } of brokers) this.#begin(id, epoch, committed, nowMs);
   }
 
-  /** The broker registered with a new epoch, in log entry `at`. */
+  /** Starts a session for a newly registered broker. `at` is the registration's index in the metadata log. */
   registered(brokerId: BrokerId, brokerEpoch: BrokerEpoch, at: LogIndex, nowMs: number): void {
     this.#begin(brokerId, brokerEpoch, at, nowMs);
   }
 
   /**
-   * The broker was fenced by log entry `at`. It must apply that entry before it is unfenced:
-   * otherwise it would continue as the leader it was before.
+   * Notes that the metadata log entry `at` has fenced the broker. The broker is not unfenced until
+   * it has applied that entry, or it would still believe that it leads its former partitions.
    */
   fenced(brokerId: BrokerId, brokerEpoch: BrokerEpoch, at: LogIndex): void {
     const session = this.#session(brokerId, brokerEpoch);
@@ -149,9 +149,7 @@ export class BrokerSessions {
     if (session !== undefined) session.connected = false;
   }
 
-  /**
-   * True if the broker has applied its registration and its last fencing, so it may be unfenced.
-   */
+  /** Whether the broker's own metadata shows its registration and latest fencing. Only then may it be unfenced. */
   isCaughtUp(brokerId: BrokerId, brokerEpoch: BrokerEpoch): boolean {
     const session = this.#session(brokerId, brokerEpoch);
     return session !== undefined && session.metadataIndex >= session.appliesUpTo;
@@ -176,9 +174,10 @@ export class BrokerSessions {
   }
 
   /**
-   * Brokers whose sessions have expired since the last call. Call this at `nextDeadlineMs`, and
-   * several times per session. A late call means that this process was paused and could not receive
-   * heartbeats, so the pause is added to all sessions.
+   * Returns the brokers whose sessions have expired since the last call. Call it at
+   * `nextDeadlineMs`, and several times per session timeout. A long gap between calls means that
+   * the controller was paused and could not receive heartbeats, so all sessions are extended by
+   * that gap.
    */
   expired(nowMs: number): BrokerId[] {
     const pauseMs = this.#lastTickMs === undefined ? 0 : nowMs - this.#lastTickMs;

@@ -75,7 +75,7 @@ export function meaningOf(kind: SettingKind, value: string): string | number | b
   const number = numberOf(kind, value);
   if (number === undefined) return undefined;
   const { least = kind.min, most = kind.max } = kind.type === 'integer' ? kind : {};
-  // The allowed range may be smaller now than when the value was set.
+  // Clamp the stored value, because the version that accepted it may have allowed a wider range.
   return Math.min(Math.max(number, least), most);
 }
 

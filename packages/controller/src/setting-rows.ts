@@ -9,7 +9,7 @@ export interface SettingRow {
   readonly name: string;
   /** The setting's type, check and default. */
   readonly schema: { readonly kind: SettingKind; readonly byDefault: unknown };
-  /** What the setting means, in Markdown, for the manual and for clients that ask. */
+  /** The setting's description, in Markdown. It is shown in the docs, and to clients that describe settings. */
   readonly text: string;
 }
 

@@ -12,8 +12,8 @@ const FOR_COMPACTION: readonly string[] = [
 ];
 
 /**
- * Warnings about the settings in `set` that have no effect, or less than it seems. `before` has the
- * topic's own settings before the change.
+ * Returns warnings for newly set topic settings that have no effect, or only part of the expected
+ * effect. `before` has the topic's overrides before the change.
  */
 export function settingWarnings(
   before: ReadonlyMap<string, string>,
@@ -43,8 +43,7 @@ function unmetNeed(
   hasStore: boolean,
 ): string | undefined {
   if (/^(local|remote)\./.test(name) && !hasStore) return 'It needs an `archive.store`.';
-  // A negative value means "no limit". That works without any other setting, so it needs no
-  // warning.
+  // Do not warn that a negative value has no effect: it means "no limit" anyway.
   if (Number(value) < 0) return undefined;
   if (name.startsWith('retention.') && !hasRetention(settings))
     return 'It needs a `cleanup.policy` with `delete`.';

@@ -1,4 +1,4 @@
-/** The size limits that all nodes of a cluster can work with. */
+/** The size limits of batches and inter-broker messages, which depend on the cluster's feature level. */
 import {
   BATCH_BYTES_MAX,
   EARLIER_BATCH_BYTES_MAX,
@@ -49,7 +49,7 @@ const EARLIER: SizeLimits = {
 export const sizeLimits = (levels: FeatureLevels): SizeLimits =>
   levelOf(levels, METADATA_VERSION) >= LARGE_BATCHES_LEVEL ? CURRENT : EARLIER;
 
-/** The limit for the batches of a topic with this `max.message.bytes`. */
+/** Returns a topic's maximum batch size: its `max.message.bytes`, or the cluster's limit if that is lower. */
 export function batchLimit(levels: FeatureLevels, maxMessageBytes: number): SizeLimit {
   const { batch } = sizeLimits(levels);
   if (maxMessageBytes >= batch.bytes) return batch;
@@ -57,6 +57,6 @@ export function batchLimit(levels: FeatureLevels, maxMessageBytes: number): Size
   return { bytes: maxMessageBytes, advice };
 }
 
-/** The message of MESSAGE_TOO_LARGE. */
+/** Builds the text of the MESSAGE_TOO_LARGE error for an oversized batch. */
 export const batchTooLarge = (bytes: number, limit: SizeLimit): string =>
   `the batch has ${bytes} bytes, the limit is ${limit.bytes}; ${limit.advice}`;

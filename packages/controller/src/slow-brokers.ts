@@ -26,7 +26,10 @@ const SLOW_MS_MIN = 25;
 const SLOW_FACTOR = 4;
 /** Latency up to this multiple of the event-loop delay is put down to a busy process, not to disk or network. */
 const LOOP_DELAY_FACTOR = 10;
-/** A broker counts as busy, not faulty, if its write rate exceeds twice its peers' median by this much. */
+/**
+ * A slow broker is regarded as busy, not faulty, if its write rate is more than twice the median of
+ * the other brokers, plus this margin.
+ */
 const HEAVY_BYTES_PER_SECOND = 1024 * 1024;
 /** How long a broker's latencies are ignored after its restart, while it opens its logs and catches up. */
 const RESTART_GRACE_MS = 30_000;
@@ -99,12 +102,12 @@ export class SlowBrokers {
     this.noteRoundTrip(id, roundTripMs, nowMs);
   }
 
-  /** Notes a round trip between this node and another, whichever of them is the active controller. */
+  /** Records a network round-trip time that was measured between this node and broker `id`. */
   noteRoundTrip(id: BrokerId, roundTripMs: number, nowMs: number): void {
     if (id !== this.#options.nodeId) this.#of(id).link.add(roundTripMs, nowMs);
   }
 
-  /** Tracks broker restarts and fencings. Fencings are ignored while the controller itself `isStalling`. */
+  /** Tracks broker restarts and fencings. A fencing is not held against a broker if the controller was stalling. */
   observe(delta: MetadataDelta, nowMs: number, isStalling: boolean): void {
     for (const { id } of delta.removedBrokers) this.#watched.delete(id);
     for (const { before, after } of delta.brokers) {
@@ -120,8 +123,8 @@ export class SlowBrokers {
         this.#fencings = isStalling ? undefined : { id, count: earlier + 1, atMs: nowMs };
       } else if (last !== undefined) {
         last.atMs = nowMs;
-        // The broker has recovered. Reset its fencing count to 1, so that one more fencing degrades
-        // it again.
+        // The broker is no longer marked as degraded. Two fencings in a row set that mark, so a
+        // count of 1 makes the next fencing set it again.
         if (before.degradation && !after.degradation) last.count = 1;
       }
     }
@@ -149,8 +152,8 @@ export class SlowBrokers {
   }
 
   /**
-   * Whether the round trips of all other brokers have become slow. The cause is then this node's
-   * link or the whole network, and only another controller can tell which.
+   * Whether this controller measures slow round trips to all other brokers. That suggests a fault
+   * in its own network link, although the whole network may be slow instead.
    */
   suspectsOwnLink(image: ClusterImage): boolean {
     const { nodeId } = this.#options;
@@ -181,8 +184,8 @@ export class SlowBrokers {
       const peers = this.#peers(image, id, cause, usualMs);
       if (!peers.areKnown || sustainedMs <= peers.limitMs) continue;
       if (this.#writesMost(image, id)) {
-        // Heavy writes explain the latency. Drop the samples, so that the costly `#writesMost` does
-        // not run again until enough new samples have arrived.
+        // The broker is slow only because it gets far more writes than the others. Drop its latency
+        // samples, so that this costly check is not repeated until new ones have accumulated.
         watched[cause].clear();
         continue;
       }
@@ -196,8 +199,8 @@ export class SlowBrokers {
     if (degradation.cause === 'operator') return false;
     const watched = this.#of(id);
     watched.probation = { forMs: degradation.probationMs, atMs: nowMs };
-    // Only one broker is degraded at a time, so clear the mark of a broker that has been offline
-    // for long.
+    // Only one broker can be marked as degraded at a time. Unmark a broker that has been offline
+    // for a long time, so that another slow broker can be marked.
     if (!isEligible(image, id)) return nowMs - watched.servedAtMs >= FORGIVEN_MS;
     const isSlow = MEASURES.some((measure) => {
       const usualMs =
@@ -210,13 +213,16 @@ export class SlowBrokers {
     return nowMs - watched.wellSinceMs >= degradation.probationMs;
   }
 
-  /** The broker's baseline latency. It is capped for disks, which may have been slow since measuring began. */
+  /** Returns the broker's normal latency. For disks it is capped, so that one that was always slow is detected too. */
   #usualMs(id: BrokerId, measure: Measure): number {
     const usualMs = Math.ceil(this.#of(id)[measure].usualMs ?? 0);
     return measure === 'disk' ? Math.min(usualMs, SLOW_MS_MIN) : usualMs;
   }
 
-  /** The latency above which a broker is slow, allowing for its baseline, network distance and event-loop delay. */
+  /**
+   * Returns the latency above which a broker counts as slow compared with its own history. The
+   * limit is raised if a busy event loop or the configured network distance would account for more.
+   */
   #ownLimitMs(id: BrokerId, measure: Measure, usualMs: number): number {
     const { nodeId, roundTripMs } = this.#options;
     const busyMs = (one: BrokerId): number =>
@@ -238,8 +244,8 @@ export class SlowBrokers {
     const recent = peers.flatMap((peer) => peer.medianMs ?? []);
     const usual = peers.flatMap((peer) => peer.usualMs ?? []);
     const medianMs = quantile(recent, 0.5);
-    // Raise the limit for a broker that is normally slower than its peers, since it will be under
-    // load too.
+    // Allow more latency to a broker that is normally slower than the others, because it will also
+    // be proportionally slower when all of them are under load.
     const usualRatio = usualMs / Math.max(1, quantile(usual, 0.5));
     const factor = Math.max(SLOW_FACTOR, 2 * usualRatio);
     return { areKnown: recent.length > peers.length / 2, medianMs, limitMs: factor * medianMs };

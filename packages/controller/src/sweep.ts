@@ -11,7 +11,7 @@ import type { MetadataRecord } from './records.ts';
 import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 
-/** A pass over all partitions yields each time it has handled this many topics and affected partitions. */
+/** A scan over all partitions pauses after each batch of this many topics and partitions, to let other work run. */
 const SWEEP_SLICE = 4_000;
 
 /** A pass over all partitions that pauses now and then, yielding all metadata records produced so far. */
@@ -20,7 +20,7 @@ export type Sweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
 /** Defines how a pass over all partitions, such as for fencing a broker, changes each partition's ISR. */
 export interface SweepRule {
   readonly conditions: Conditions;
-  /** Returns the replica sets that a partition should have, or undefined if it is not affected. */
+  /** Returns the partition's new ISR, and its lost and offline replicas. Undefined leaves it unchanged. */
   readonly wanted: (
     partition: PartitionImage,
     settings: TopicSettings,

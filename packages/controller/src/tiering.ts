@@ -1,7 +1,4 @@
-/**
- * Which topics are tiered, and Kafka's rules for their settings (KIP-405, KIP-950). Without an
- * object store none of this applies.
- */
+/** The rules for a topic's tiered storage settings (KIP-405, KIP-950). They apply only with an object store. */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from './image.ts';
@@ -75,8 +72,8 @@ export function changeTiering(
       pointer: { ...pointer, version: pointer.version + 1, isTiered: false },
     }));
   }
-  // Drop the uploaded backup when compaction is turned off. It still has values that compaction has
-  // removed from the local log, and consumers would see them again if the topic became tiered.
+  // When compaction is turned off, discard the topic's uploads in the object store. They still have
+  // records that were compacted away locally, which would reappear if tiered storage were enabled.
   if (isCompacted(before) && !isCompacted(after))
     return pointers
       .filter(([, pointer]) => !pointer.isTiered && pointer.seed === undefined)

@@ -154,9 +154,7 @@ export function storageNameFor(
   );
 }
 
-/**
- * The answer to a repeated request to create a topic, whose caller did not get the first answer.
- */
+/** Builds the success response for a retried request to create a topic, if the first attempt has created it. */
 const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
   records: [],
   atomic: true,
@@ -214,7 +212,7 @@ function checkKeepsState(topic: string, settings: readonly string[]): void {
   throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
 }
 
-/** Refuses limits that are so low that an internal topic could reject what the brokers write. */
+/** Throws if new size or timestamp limits could make an internal topic reject the brokers' own writes. */
 function checkAcceptsWrites(topic: string, before: TopicSettings, after: TopicSettings): void {
   const check = (name: string, value: number, least: number): void => {
     if (value >= least) return;
@@ -292,9 +290,9 @@ function chosenAssignment(
 }
 
 /**
- * Returns the brokers that may host a new topic: normally the live ones. The mirror state topic may
- * have a minority of its replicas on brokers that are down, because a former source cluster that
- * becomes a mirror has only one chance to store its state there.
+ * Returns the brokers that may host a new topic: normally the live ones. The internal topic for
+ * mirror state may have a minority of its replicas on brokers that are down. Its creation must not
+ * fail, because a cluster that turns from source into mirror cannot retry saving its state there.
  */
 function brokersFor(image: ClusterImage, topic: string, factor: number): BrokerImage[] {
   const live = liveBrokers(image);
@@ -491,7 +489,7 @@ export function checkedSettings(
 }
 
 function levelNeeded(name: string, value: string): number {
-  // An older leader would accept all records without checking their schemas.
+  // Schema validation needs all brokers upgraded, because an older leader would ignore the setting.
   if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
     return SCHEMAS_LEVEL;
   if (name === CONTEXT_SETTING && value !== 'default') return CONTEXTS_LEVEL;
@@ -526,8 +524,8 @@ export function decideDeleteTopic(
   const decision = { atomic: true, response: { topicId } };
   if (command.hideAtMs === undefined)
     return { ...decision, records: [{ kind: 'topicRemoval', topicId }] };
-  // Deletion times give the order of the deletions, so they must rise whatever the controllers'
-  // clocks do.
+  // Deleted topics are ordered by their deletion time. Make this time later than all earlier ones,
+  // even if the clock has gone back or a previous controller's clock was ahead.
   let deletedMs = Math.floor(command.hideAtMs);
   for (const { deletion } of image.hiddenTopics.values())
     deletedMs = Math.max(deletedMs, deletion.deletedMs + 1);

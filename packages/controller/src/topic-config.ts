@@ -58,10 +58,7 @@ function unknownSetting(name: string): ApiError {
   return new ApiError('INVALID_CONFIG', `unknown topic setting "${name}": ${hint}`);
 }
 
-/**
- * The effective settings of a topic. `config` has its own values, as returned by
- * `checkTopicSetting`.
- */
+/** Returns a topic's effective settings: `defaults`, overridden by the values that are set on it (`config`). */
 export function topicSettings(
   config: ReadonlyMap<string, string>,
   defaults: TopicSettings = TOPIC_DEFAULTS,
@@ -70,7 +67,7 @@ export function topicSettings(
   const settings: Record<string, unknown> = { ...defaults };
   for (const [name, value] of config) {
     const setting = SETTINGS.get(name);
-    // A newer controller may allow settings and values that this node does not know.
+    // Ignore unknown settings and values: a controller of a newer version may have stored them.
     const known = setting && meaningOf(setting.kind, value);
     if (setting !== undefined && known !== undefined) settings[setting.field] = known;
   }
@@ -93,7 +90,7 @@ export interface DescribedSetting {
   /** The value that applies if the topic sets none, and where it comes from. */
   readonly inherited: { readonly value: string; readonly source: 'broker' | 'default' };
   readonly type: SettingType;
-  /** Why the setting has no effect; empty: it has one. */
+  /** Explains why the setting has no effect in Relevo. Empty for settings that do have an effect. */
   readonly note: string;
 }
 

@@ -1,7 +1,7 @@
 /**
- * A topic as the cluster image holds it. Only a live topic has a `name`, so code that serves clients
- * cannot be handed a deleted one, and code that manages replicas cannot use a name that another topic
- * may have taken since.
+ * The types for a topic in the cluster metadata. A deleted topic that can still be restored has its
+ * own type, without `name`. So the compiler keeps it out of code that serves clients, and nothing
+ * uses its old name by mistake, which another topic may have taken since.
  */
 import type { Uuid } from '@relevo/base/ids';
 import { firstTimeline } from '@relevo/domain/timeline';
@@ -25,23 +25,26 @@ export interface HiddenTopic extends TopicFields {
 export interface TopicDeletion {
   /** The name that the topic had. A new topic may have it now. */
   readonly name: string;
-  /** When the topic was deleted, by the controller's wall clock. It is unique among hidden topics. */
+  /** When the topic was deleted, by the controller's wall clock. No two restorable topics have the same value. */
   readonly deletedMs: number;
 }
 
-/** A truncation of a topic: replicas drop the records from `offsets` on with leader epochs up to `afterEpochs`. */
+/**
+ * A truncation of a mirrored topic. Replicas of partition `p` drop the records from `offsets[p]`
+ * on, except those written after the truncation, whose leader epoch is above `afterEpochs[p]`.
+ */
 export interface Rewind {
   /** The offset to which each partition was truncated; -1 if it was not. */
   readonly offsets: readonly number[];
   readonly afterEpochs: readonly number[];
 }
 
-/** A topic's past restores and truncations. `origin` is the event that began its current branch of history. */
+/** A topic's past restores and truncations. `origin` says whether it was last created, mirrored or restored. */
 export type StoredHistory = {
   /**
-   * The partitions' leader epochs just before the topic's first and last restore under its present
-   * name. Undeleting it counts as a restore, as does a mirror's promotion, rejoin or truncation of
-   * it.
+   * The leader epochs, by partition, just before the topic was restored: one list for its first
+   * restore under this name, and one for its latest. Undeletions count as restores, and so do a
+   * mirror's changes of the topic (making it writable or read-only, or truncating it).
    */
   readonly restores: readonly (readonly number[])[];
   /** The truncations of the topic's logs that mirrors have made, oldest first. */
@@ -56,8 +59,9 @@ export type StoredHistory = {
 interface TopicFields {
   readonly id: Uuid;
   /**
-   * Names the topic in directories, committed offsets and transactions. It never changes, so hiding and restoring move no
-   * data. It is the topic's first name, with a suffix if another stored topic was using that.
+   * The permanent name under which the topic's logs, committed offsets and transactions are stored.
+   * So restoring a deleted topic under a new name moves no data. It is the name that the topic was
+   * created with, plus a suffix if that was already in use.
    */
   readonly storageName: string;
   readonly history: StoredHistory;
@@ -81,7 +85,7 @@ export const isHiddenTopic = (topic: StoredTopic): topic is HiddenTopic => !isLi
 export const timelineOf = ({ id, history }: StoredTopic): Timeline =>
   history.timeline ?? firstTimeline(id);
 
-/** Returns each partition's leader epoch just before the topic's last restore, if it had one. */
+/** Returns each partition's leader epoch just before the topic was last restored; undefined if it never was. */
 export const lastRestoreOf = (topic: StoredTopic | undefined): readonly number[] | undefined =>
   topic?.history.restores.at(-1);
 

@@ -1,15 +1,14 @@
 /**
- * Decides whether a topic's state allows an action. `TABLE` has the refusals; the rest is allowed.
- *
- * A deleted topic has no row, because requests find only a `LiveTopic`. It keeps the state that its
- * mirror gave it, and is never frozen.
+ * Decides whether an action, such as producing, is allowed on a topic that is mirrored or frozen
+ * (`topic.frozen`). `TABLE` lists the forbidden actions of each state. It needs no row for deleted
+ * topics, because requests cannot find those.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from './image.ts';
 import type { MirrorPhase } from './parts/mirrors.ts';
 
-/** `detached` means that the topic's mirror has deleted it. If undeleted, it is read-only until promoted. */
+/** `detached` is a mirrored topic that its mirror has deleted. If undeleted, it is read-only at first. */
 type TopicState = 'live' | 'frozen' | 'detached' | Exclude<MirrorPhase, 'promoted'>;
 
 type TopicAction =
@@ -38,14 +37,14 @@ const TABLE: Readonly<Record<TopicState, Row>> = {
   detached: SOON_WRITABLE,
 };
 
-/** The setting that blocks all changes to a topic, for a planned switchover to its mirror in another cluster. */
+/** The topic setting that makes a topic read-only, so that clients can switch to its copy in another cluster. */
 export const FROZEN_SETTING = 'topic.frozen';
 const FROZEN_TEXT = `has ${FROZEN_SETTING}=true`;
 
 export const isFrozen = ({ topicsById }: ClusterImage, id: Uuid): boolean =>
   topicsById.get(id)?.config.get(FROZEN_SETTING) === 'true';
 
-/** Returns `allowed`, or why the topic refuses the action. `rewinding` is reported first, then being frozen. */
+/** Returns `allowed`, or the reason why the topic's state, such as being mirrored or frozen, forbids the action. */
 export function decideAction(
   image: ClusterImage,
   id: Uuid,
@@ -58,7 +57,7 @@ export function decideAction(
   return ifFrozen && isFrozen(image, id) ? ifFrozen : (reason ?? 'allowed');
 }
 
-/** Returns why the topic's state forbids the action, if it does. `attempt` completes "so you cannot …". */
+/** Returns an error if the topic's state forbids the action. `attempt` describes the action in the error message. */
 export function refusalByState(
   image: ClusterImage,
   topicId: string | undefined,

@@ -9,13 +9,10 @@ export type HttpHandler = (
   origin: Origin,
 ) => void;
 
-/** One part of a node. `node.ts` lists them in order. */
+/** A subsystem of a node, which is started and stopped with the node. */
 export interface Component {
   readonly name: string;
-  /**
-   * Returns the component's RPC routes. Each is served on every listener that is open to its
-   * callers.
-   */
+  /** Returns the RPC handlers that the component adds to the node's gRPC listeners. */
   readonly routes?: () => readonly Route[];
   /**
    * Creates the handler for the paths of `listener.http` other than metrics and health. `files` has

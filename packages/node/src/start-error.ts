@@ -3,8 +3,8 @@ import { DiskError } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 
 /**
- * Why a node ends. After `configuration`, a restart without a change cannot help. `decommissioned`
- * is no failure: the node was told to leave the cluster.
+ * Why a node exits. `configuration`: its settings are wrong, so restarting will not help. `failed`:
+ * any other error. `decommissioned`: the node was told to leave the cluster.
  */
 type Kind = 'configuration' | 'failed' | 'decommissioned';
 

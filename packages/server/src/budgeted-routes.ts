@@ -11,8 +11,9 @@ import type { MemoryPool } from '@relevo/services/core/memory-pool';
 import { BYTE_QUOTAS } from './grpc/throttled-stream.ts';
 
 /**
- * The methods whose streams carry records for another broker to relay. Such a stream serves many
- * clients, so it is never reset to free memory.
+ * The inter-broker methods that carry records which the other broker forwards to its clients.
+ * Unlike a slow client's stream, these are never cancelled to free memory, as each serves many
+ * clients.
  */
 const RELAYING: ReadonlySet<string> = new Set(
   [

@@ -70,10 +70,7 @@ import { createMirrorServices } from './mirrors/create-mirror-services.ts';
 import { localSettings } from './mirrors/local-settings.ts';
 import { localState } from './mirrors/local-state.ts';
 
-/**
- * The parts of a node that its client services are built from. `transport` authenticates as a
- * member of the cluster.
- */
+/** The dependencies of the services that a broker offers to clients. */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly stateBudgets: StateBudgets;
   readonly brokerCalls: BrokerCalls;
@@ -98,9 +95,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly topicDefaults: TopicSettings;
 }
 
-/**
- * The dependencies that every service gets. All other dependencies are passed to a service by name.
- */
+/** The basic dependencies, such as the clock and the cluster metadata, that every client service gets. */
 type Environment = Ports &
   Pick<ClientServicesDeps, 'codecs' | 'image' | 'stateBudgets'> & {
     readonly isIsolated: () => boolean;
@@ -129,7 +124,7 @@ interface Services {
   readonly inspection: ReturnType<typeof buildInspection>;
 }
 
-/** The services that a builder needs, and that must be built before it. */
+/** The named services, as a parameter type for a function that builds other services on top of them. */
 type Built<Name extends keyof Services> = Pick<Services, Name>;
 
 /** Builds the services and doors of a broker. Returns their components, in the order in which they start. */
@@ -620,7 +615,7 @@ function environmentOf(node: ClientServicesDeps): Environment {
   };
 }
 
-/** Returns the environment with a new logger that limits the rate of each kind of warning. */
+/** Returns a copy of `env` whose logger rate-limits repeated warnings. */
 const withLimitedLog = (env: Environment): Environment => ({ ...env, logger: limitedLogger(env) });
 
 function securityOf({ logins, passwords, sessions, quotas, securityAdmin }: ClientServicesDeps) {

@@ -65,8 +65,9 @@ export function createPartitions(
       brokerId: brokerId(config['node.id']),
       clusterId: config['cluster.id'],
       topicDefaults,
-      // Under overload, the lag limit is extended by as much as the broker's session timeout,
-      // because followers are not to blame for lagging behind a stalled leader.
+      // An overloaded broker lengthens its session timeout. Add the same extra time to
+      // `replica.lag.time.max.ms`, so that followers do not leave the ISR because their leader
+      // stalls.
       get replicaLagMs() {
         const sessionMs = config['broker.session.timeout.ms'];
         return config['replica.lag.time.max.ms'] + stretched(deps, sessionMs) - sessionMs;

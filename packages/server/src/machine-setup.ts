@@ -179,7 +179,7 @@ function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
  * first StoreError, unless an object lock has caused it. The test object then stays in the bucket.
  */
 export async function probeStore(store: ObjectStore, config: NodeConfig): Promise<void> {
-  // A node always probes with the same key, so it also removes a probe object that a crash left.
+  // Derive the test object's key from this node's identity, so that a crash's leftover is reused.
   const node = [config['cluster.id'], config['node.id'], hostname(), resolve(config['log.dir'])];
   const content = createHash('sha256').update(node.join()).digest();
   const key = `probes/${content.toString('hex', 0, 8)}`;
@@ -289,10 +289,10 @@ export function serveHttp(
 }
 
 /**
- * Returns a metadata listener that resolves the nodes' host names in advance. During a DNS outage
- * only cached names work, and a failover makes a node call names that it has never used before.
+ * Returns a metadata listener that fills the DNS cache with all nodes' host names. A failover
+ * during a DNS outage can then reach nodes that this one has never called before.
  *
- * Names are resolved when a broker is unfenced, because until then DNS may give its old address.
+ * A broker's name is resolved once it is unfenced, because until then DNS may give its old address.
  */
 export function prefetchAddresses(config: NodeConfig): (image: ClusterImage) => void {
   const voters = config['controller.quorum.voters'].map(({ address }) => address);

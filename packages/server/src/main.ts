@@ -1,6 +1,6 @@
 /**
- * A broker process: runs a node on the real ports. Reads the configuration, starts the node, serves
- * HTTP, and shuts down cleanly on SIGTERM or SIGINT.
+ * The entry point of a broker process. Reads the configuration, starts the node, serves HTTP, and
+ * shuts down cleanly on SIGTERM or SIGINT.
  */
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
@@ -107,8 +107,8 @@ export async function runBroker(
   );
   node.settings.watch('log.level', (level) => ports.logger.setLevel(level));
   node.settings.onChange((current) => Object.assign(clientLimits, clientLimitsOf(current)));
-  // Subscribed before the start, because the node can already fail while it starts: a peer may
-  // report at once that the data directory is an older copy.
+  // Listen for fatal errors before starting the node, because one can occur during the start, for
+  // example if another node reports that this data directory is outdated.
   const fatal = new Promise<StartError>((resolve) => node.onFatal(resolve));
   let http: HttpServer | undefined;
   try {

@@ -59,7 +59,7 @@ export class NodeHealth {
     return this.#partitions?.status().offline ?? [];
   }
 
-  /** Damaged replicas that are in use, and the number of repairs. */
+  /** The replicas that have damaged segments but still serve, and the number of segments repaired so far. */
   get repairs(): Pick<PartitionsStatus, 'damaged' | 'repairedSegments'> {
     const { damaged = [], repairedSegments = 0 } = this.#partitions?.status() ?? {};
     return { damaged, repairedSegments };

@@ -47,8 +47,8 @@ export interface Node {
    */
   quorum(): QuorumView | undefined;
   /**
-   * Problems that need an operator although the node serves, one line each: TLS files and logs
-   * of replicas that cannot be used.
+   * Returns a line for each problem that an operator should fix, but that does not stop the node,
+   * such as an invalid TLS file or an unusable replica.
    */
   warnings(): readonly string[];
   /** Rejects with an ApiError unless this caller of `listener.http` may see metrics and warnings. */
@@ -77,7 +77,7 @@ export interface BrokerParts {
   readonly image: () => ClusterImage;
 }
 
-/** Options of a single start, which are not settings. */
+/** Options that apply to one start of a node, and cannot be set in its configuration file. */
 export interface StartOptions {
   /**
    * Decides what clients may do. By default the ACLs in the metadata decide, as `acl.mode` says.
@@ -90,7 +90,7 @@ export interface StartOptions {
   readonly forceNewCluster?: boolean;
   /** A metadata snapshot is taken after this many entries; default: see `RaftDriverOptions`. */
   readonly snapshotEntries?: number;
-  /** Extra components of brokers, in this process; for tests and `relevo backup drill`. */
+  /** Creates extra components that start and stop with the broker. Used by tests and `relevo backup drill`. */
   readonly components?: (parts: BrokerParts) => readonly Component[];
   /** Called with each image that the node applies, before its components see it. */
   readonly onImage?: (image: ClusterImage) => void;

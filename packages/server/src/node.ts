@@ -1,6 +1,6 @@
 /**
- * One node, built on the ports: `main.ts` runs it on a machine, `simulation` in a seeded world.
- * This file creates the parts and puts them in order; their folders say what they do.
+ * Creates the components of a node, and defines their start order. The clock, disk and network are
+ * injected, so the same code runs on a real machine (`main.ts`) and in the simulator.
  */
 import { Objects } from '@relevo/archive/objects';
 import type { ApiError } from '@relevo/base/errors';
@@ -86,14 +86,14 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
   const deps = { ...ports, publisher, image, supported, known, objects: new Objects(opened) };
   const measured = { ...deps, timers: deps.localHealth.timers };
-  // Calls normally name the expected cluster, and other clusters refuse them with a retriable
-  // error. A new node names none, so that a wrong configuration gets a fatal error instead of
-  // endless retries.
+  // Calls normally carry the cluster id, and a node of another cluster answers with a retriable
+  // error, as stale DNS may be the cause. A brand-new node omits the id. If it is configured for
+  // the wrong cluster, its registration then fails for good, instead of being retried forever.
   const isNew = (): boolean => directory.incarnations.length <= 1 && image().brokers.size === 0;
   const expected = (): string | undefined => (isNew() ? undefined : config['cluster.id']);
   const inCluster = { ...deps, transport: expectingCluster(transport, expected) };
 
-  // Cluster metadata and membership.
+  // Create the components that track the cluster's metadata, and register this node in it.
   const sessionTimeoutMs = config['broker.session.timeout.ms'];
   const controllers = (): readonly string[] => known.addresses();
   const client = new ControllerClient(inCluster, { controllers, sessionTimeoutMs });

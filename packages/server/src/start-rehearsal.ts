@@ -74,8 +74,8 @@ class Rehearsal {
     const nodeId = readMetaProperties(this.#deps.disk, root)?.nodeId ?? brokerId(0);
     const owner = { root, brokerId: nodeId, newDirectoryId: () => REHEARSAL_ID };
     const directory = LogDirectory.open(owner, this.#deps);
-    // From here on, logged warnings do not become findings: `verifyLog` reports the problems of a
-    // single log in more detail than recovery does.
+    // Stop collecting logged warnings as problems to report. The remaining ones are about
+    // individual logs, which `relevo log verify` checks separately and in more detail.
     this.#isReportingLines = false;
     const image = await this.attempt(`${root}/${QUORUM_DIRECTORY}`, () =>
       this.#openQuorum(directory, nodeId),
@@ -96,7 +96,7 @@ class Rehearsal {
   }
 
   /**
-   * Returns the result of `run`. If it throws a log or disk error, records that as damage at `path`
+   * Returns the result of `run`. If it throws a LogError or DiskError, reports `path` as damaged
    * and returns undefined.
    */
   async attempt<Result>(path: string, run: () => Promise<Result>): Promise<Result | undefined> {

@@ -11,7 +11,7 @@ import type { Broker, Layout, Replica, Steps } from './layout.ts';
 
 /** The most random swaps that the search tries. A constant keeps the planner's time linear. */
 const TRIES = 100_000;
-/** Annealing is skipped in clusters with more partitions, where `TRIES` swaps find nothing. */
+/** Simulated annealing is skipped above this many partitions, where its few random swaps would not help. */
 const PARTITIONS_MAX = 1000;
 /**
  * Simulated annealing stops once the bytes per broker are even and the plan copies no more than
@@ -22,9 +22,8 @@ const COPIES_ENOUGH = 1.1;
 /** A swap that adds one replica to copy is accepted with probability e^(-1 / TEMPERATURE). */
 const TEMPERATURE = 0.25;
 /**
- * How heavily simulated annealing penalizes uneven bytes per broker, rising from `first` at the
- * first swap to `last` at the final one. An imbalance beyond the tolerance that is as large as an
- * average broker's data costs as much as copying this many replicas.
+ * The weight of uneven disk usage in the cost function of simulated annealing, in which copying one
+ * replica costs 1. The weight rises from `first` to `last` in the course of the search.
  */
 const WEIGHT = { first: 2, last: 200 } as const;
 
@@ -46,8 +45,8 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
   let best = { copies: copiesIfEven(), places: places() };
   if (best.copies <= COPIES_ENOUGH * fewest) return;
 
-  // Disk usage outside a range around the mean is penalized. `top` is the range's upper limit, as a
-  // multiple of the mean. It is higher if the fullest broker is already well above the mean.
+  // The search penalizes brokers whose disk usage is outside a range around the mean. The range is
+  // shifted upwards if the fullest broker is already well above the mean.
   const mean = meanOf(layout, 'bytes');
   const { share } = tolerance;
   const top = Math.min(Math.max(most() / mean, 1 + 0.45 * share), 1 + 0.7 * share);

@@ -69,7 +69,7 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
   return more === 0 ? reasons : [...reasons, `and ${more} more`];
 }
 
-/** Whether a partition with a replica on this broker refuses writes with acks=all without it. */
+/** Whether any of this broker's partitions would have too few in-sync replicas for acks=all without the broker. */
 export function isNeededForWrites(
   image: ClusterImage,
   id: BrokerId,

@@ -39,8 +39,8 @@ export function checkDecommission(
     throw cannotDecommission(brokerId, 'no other live broker would be left: add one first');
   }
   for (const { kind, text, brokerId: blocked } of plan.obstacles) {
-    // Also refuse if the plan cannot empty another broker that is being decommissioned: this broker
-    // may be the only one with room for its replicas.
+    // Also refuse to decommission this broker if another broker's decommission could then not
+    // finish, for example because only this broker has room for the other broker's replicas.
     const isNeeded = image.decommissioning.has(blocked) && kind !== 'leader' && kind !== 'racks';
     if (blocked !== brokerId && !isNeeded) continue;
     if (kind !== 'racks') throw cannotDecommission(brokerId, text);

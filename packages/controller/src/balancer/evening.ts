@@ -24,14 +24,13 @@ export const isUneven = (more: number, less: number, { share, least }: Tolerance
  * keeps the planning time linear.
  */
 const SAMPLE = 32;
-/** The index increment for sampling a broker's list of replicas. As a prime, it visits each index only once. */
+/** The step size for sampling a list of replicas, modulo its length. It is prime, so that no index repeats. */
 const STRIDE = 1_000_000_007;
 /** A swap must improve the balance by more than this share of the bytes that it copies. */
 const GAIN_MIN = 0.05;
 /**
- * If a broker's disk usage differs from the mean by more than this fraction, the planner tries
- * replica swaps that need no additional copying. The value keeps any two brokers within about 10 %
- * of each other.
+ * If a broker's disk usage differs from the mean by more than this fraction, the planner tries to
+ * correct that by changing which replicas the already planned reassignments move.
  */
 const OFF_MEAN = 0.04;
 
@@ -64,8 +63,8 @@ export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
 
 export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
   const mean = meanOf(layout, 'bytes');
-  // First try to even out disk usage by choosing other replicas for the reassignments that are
-  // already planned, because that needs no additional reassignment.
+  // First even out disk usage without adding reassignments: where the plan already moves a replica
+  // between two brokers, move a larger or smaller replica instead.
   const mayChoose = (heavy: Broker, light: Broker): boolean =>
     heavy.arrivals + light.arrivals > 0 &&
     Math.min(heavy.bytes - light.bytes, Math.max(heavy.bytes - mean, mean - light.bytes)) >
@@ -115,7 +114,7 @@ interface Measure {
   /** Compares brokers so that the emptiest sorts first. */
   readonly order: (a: Broker, b: Broker) => number;
   readonly isUneven: (source: Broker, target: Broker) => boolean;
-  /** Moves replicas so that the loads of source and target get closer, or moves nothing. */
+  /** Plans to move replicas from `source` to `target`, if that makes the two brokers' loads more even. */
   readonly give: (source: Broker, target: Broker) => void;
 }
 
@@ -145,7 +144,7 @@ function* giveAndTake(layout: Layout, measure: Measure): Steps {
   }
 }
 
-/** Some replicas of the source that can move to the target. Empty only if none can. */
+/** Returns a sample of a broker's replicas that could be reassigned to `target`. Empty only if there are none. */
 function sampleOf(layout: Layout, { movable }: Broker, target: Broker): Replica[] {
   const stride = STRIDE % movable.length;
   const sample: Replica[] = [];
@@ -198,8 +197,8 @@ function swap(
     layout.move(out, light, 'balance');
     if (back !== undefined) layout.move(back, heavy, 'balance');
   };
-  // Aim to shift bytes only until one broker reaches the mean: going past it would take further
-  // swaps to undo.
+  // Shift only enough bytes to bring one of the two brokers to the cluster's mean disk usage.
+  // Overshooting would need further replica swaps to correct.
   const toMean = Math.min(heavy.bytes - mean, mean - light.bytes);
   const wanted = Math.max(toMean, (heavy.bytes - light.bytes) / 4);
 

@@ -12,8 +12,8 @@ import { leaderRank } from '../racks.ts';
 import type { RackPolicy } from '../racks.ts';
 
 /**
- * A computation that pauses often. At each pause it yields how many replicas and brokers it has
- * looked at since the previous one.
+ * A long computation, written as a generator so that the caller can pause it. Each yielded number
+ * is the work done since the previous yield: how many replicas and brokers were visited.
  */
 export type Steps<Result = void> = Generator<number, Result, void>;
 
@@ -32,7 +32,7 @@ export interface Broker {
    */
   replicas: number;
   bytes: number;
-  /** The size of this broker's replicas of deleted but restorable topics, if they are not counted in `bytes`. */
+  /** The bytes that deleted but still restorable topics take up on this broker, in addition to `bytes`. */
   hiddenBytes: number;
   readonly topics: Map<StoredTopic, number>;
   /** The replicas that the planner may move away from this broker. */
@@ -46,11 +46,11 @@ export interface Partition {
   readonly bytes: number;
   /** The brokers that already have the partition's records, and so need not copy them. */
   readonly from: readonly BrokerId[];
-  /** The replicas that the partition has without this plan, once any running move is done. */
+  /** The partition's replicas before this plan. If a reassignment is running, these are its target replicas. */
   readonly current: readonly BrokerId[];
   /**
-   * If true, the planner reassigns the partition only to move it off a broker that is leaving. True
-   * if the partition is being reassigned, has no leader, was assigned manually, or is deleted.
+   * True if the partition is being reassigned, has no leader, was assigned manually, or is deleted.
+   * The planner moves such a partition only to get it off a decommissioned or lost broker.
    */
   readonly isFixed: boolean;
   /** The planned replicas, the preferred leader first. */
@@ -151,7 +151,7 @@ export class Layout {
     partition.reason = undefined;
   }
 
-  /** The number of the partition's other replicas on the rack. */
+  /** Returns how many replicas of the same partition, not counting `replica` itself, are in `rack`. */
   neighbours(replica: Replica, rack: string): number {
     this.#steps++;
     let count = 0;
@@ -183,8 +183,8 @@ export class Layout {
   }
 
   /**
-   * Returns the planner's work since the last call, in steps, plus `more` steps of the caller. The
-   * count decides when planning yields to the event loop.
+   * Returns and resets the counter of the planner's work, after adding `more` to it. The balancer
+   * uses this count to yield to the event loop regularly.
    */
   steps(more = 0): number {
     const steps = this.#steps + more;
@@ -230,10 +230,9 @@ export function leavesPreferredRack(
 }
 
 /**
- * The bytes that a broker can add until the fraction `diskUse` of its disk is used; negative if
- * more is used already. If other programs have filled most of the disk, as on a laptop, replicas
- * may still take about half of the space that those programs leave. That portion grows with
- * `diskUse`, so that different thresholds still give different results.
+ * Returns how many bytes a broker can add before its disk is filled to the fraction `diskUse`;
+ * negative if it is fuller already. Exception: if other programs have filled most of the disk, as
+ * on a laptop, replicas may still use about half of the space that those programs leave.
  */
 export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
   if (disk === undefined) return Infinity;

@@ -50,8 +50,8 @@ export function* evenLeaders(
       else if (offer.delete(partition) && offer.size === 0) first.offers.delete(follower);
     }
   };
-  // List the partitions that the plan already reassigns first. They are then preferred for leader
-  // changes, which saves reassignments.
+  // Start with the partitions that the plan already reassigns, so that they are picked first for a
+  // change of leader. For them, that change needs no additional reassignment.
   for (const isChanged of [true, false]) {
     for (const partition of layout.partitions) {
       if (isChanged === (partition.reason !== undefined)) count(partition, 1);
@@ -68,8 +68,8 @@ export function* evenLeaders(
     partition.reason ??= 'balance';
   };
 
-  // Where the plan changes a partition anyway, choose its preferred leader so that the topic's
-  // leaders even out. A new broker then leads its share of each topic.
+  // For partitions that the plan reassigns anyway, pick the preferred leader that leads the fewest
+  // partitions of the topic. So a new broker gets leaderships in every topic.
   for (const partition of layout.partitions) {
     yield 1;
     if (partition.reason === undefined || !mayReorder(partition)) continue;
@@ -95,8 +95,7 @@ export function* evenLeaders(
 
 /**
  * Returns the replicas that may become the preferred leader: those whose rack ranks highest in
- * `leader.preferred.racks`, or all if that is not set. The controller will choose the first of the
- * returned replicas.
+ * `leader.preferred.racks`, or all replicas if that is not set.
  */
 function candidatesOf({ replicas, racks }: Partition): readonly Replica[] {
   if (racks.preferred.length === 0) return replicas;

@@ -42,8 +42,8 @@ export interface Tolerances {
 }
 
 /**
- * How much the brokers may still differ after a rebalance. The target for bytes is slightly below
- * 10 %, to leave a margin for reported sizes that are out of date.
+ * How much the brokers' replica counts and disk usage may still differ after a rebalance. Disk
+ * usage should differ by at most 10 %; aiming for 9 % leaves a margin for outdated size reports.
  */
 export const EVEN: Tolerances = {
   count: { share: 0, least: 1 },
@@ -74,8 +74,8 @@ export interface PlanRequest {
    */
   readonly rebuilds: boolean;
   /**
-   * How uneven the brokers may stay. If undefined, only the replicas of decommissioned or lost
-   * brokers move, and the balancing goals just choose where they go.
+   * How much the brokers' replica counts and disk usage may differ after the plan. If undefined,
+   * the plan does not rebalance, and only moves replicas off decommissioned or lost brokers.
    */
   readonly tolerances: Tolerances | undefined;
 }
@@ -112,7 +112,7 @@ export interface Plan {
    * balance.
    */
   readonly moves: readonly PlannedMove[];
-  /** Why brokers cannot be emptied: at most one obstacle of each kind per broker. */
+  /** The reasons why the plan cannot move all replicas off the decommissioned or lost brokers. */
   readonly obstacles: readonly Obstacle[];
   /** Messages for the operator about what the plan does not fix: full disks, and manually assigned partitions. */
   readonly notes: readonly string[];

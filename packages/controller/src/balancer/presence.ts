@@ -62,9 +62,9 @@ export class Presence {
   }
 
   /**
-   * Divides the absent brokers into `lost` (absent for at least `delayMs`) and `away` (the rest).
-   * Call it regularly: while many brokers are absent at once, each call restarts the delay of those
-   * not yet lost.
+   * Divides the offline brokers into `lost` (offline for at least `delayMs`) and `away` (the rest).
+   * While many brokers are offline at once, as in a network outage, no further broker should count
+   * as lost. So each call then restarts their timers, which works only if this is called regularly.
    */
   absences(image: ClusterImage, delayMs: number, nowMs: number): Absences {
     const members = [...image.brokers.keys()]

@@ -7,7 +7,7 @@ import type { MoveReason } from '../parts/assignment.ts';
 import { DISK_USE, costOf, leavesPreferredRack, lowest, roomOf } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
 
-/** Moves the replicas of one broker. Returns those that no other broker can take. */
+/** Plans to move `replicas` off their broker. Returns the replicas that no other broker can take. */
 export function* evacuate(
   layout: Layout,
   replicas: readonly Replica[],
@@ -24,7 +24,7 @@ export function* evacuate(
   return left;
 }
 
-/** Moves replicas that share a rack with others of their partition to racks with fewer. */
+/** Where a rack holds several replicas of one partition, plans to move some to racks that hold fewer. */
 export function* spreadOverRacks(layout: Layout): Steps {
   const racks = [...new Set(layout.serving.map(({ rack }) => rack))];
   // If two replicas share a rack, the one on the fuller broker moves.
@@ -41,10 +41,7 @@ export function* spreadOverRacks(layout: Layout): Steps {
   }
 }
 
-/**
- * The bytes that must leave the broker, so that no more than the share `diskUse` of its disk is
- * used.
- */
+/** Returns how many bytes must move off the broker to bring its disk usage down to the fraction `diskUse`. */
 export const excessOf = ({ bytes, hiddenBytes, disk }: Broker, diskUse: number): number =>
   bytes + hiddenBytes - (disk?.logBytes ?? 0) - roomOf(disk, diskUse);
 

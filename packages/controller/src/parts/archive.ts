@@ -24,7 +24,7 @@ export interface ArchiveState {
 
 export interface ArchiveChange {
   readonly kind: 'archiveChange';
-  /** The only folder of the object store in which this cluster writes and deletes records. */
+  /** The name of this cluster's own folder in the object store. It writes and deletes records only there. */
   readonly generation: string;
   /** Counts the garbage collections in the object store. */
   readonly round: number;
@@ -37,11 +37,12 @@ export interface ArchiveChange {
   /** After a restore from a backup, the groups' committed offsets do not expire before this wall time. */
   readonly pausedUntilMs: number;
   /**
-   * Added to the version of the metadata that clients get. A restored cluster may have the id of the
-   * old one, whose clients ignore metadata with a lower version than they have seen.
+   * A number that is added to the metadata version sent to clients. Clients ignore versions lower
+   * than one they have seen, so a cluster that was restored from a backup must start above the old
+   * versions.
    */
   readonly versionBase: number;
-  /** The producer id counter just after the cluster's restore, or 0. Producers with earlier ids are fenced. */
+  /** The producer id counter just after a restore from a backup, or else 0. Producers with older ids are fenced. */
   readonly firstProducerSerial: number;
 }
 
@@ -52,10 +53,7 @@ export interface PointChange {
   readonly isRequested: boolean;
   /** Whether the restore point lacks the newest records of partitions that had no working leader. */
   readonly isPartial: boolean;
-  /**
-   * Where the restore point's top-level description (`PointHead`) is in the object store. A copy of
-   * it is published there once this record is committed.
-   */
+  /** The location, in the object store, of the root object that describes the restore point. */
   readonly head: Extent | undefined;
   readonly removed: boolean;
 }
@@ -64,7 +62,7 @@ export interface PointerChange {
   readonly kind: 'pointerChange';
   readonly topicId: Uuid;
   readonly partition: number;
-  /** The new pointer to the partition's uploaded records. Undefined means `NO_POINTER`. */
+  /** The new description of what the partition has in the object store. Undefined means that it has nothing there. */
   readonly pointer: ArchivePointer | undefined;
 }
 
@@ -87,13 +85,13 @@ export interface ArchivePointer {
   readonly lastEpoch: number;
   readonly bytes: number;
   /**
-   * If true, the uploaded records are part of the log, and replicas need not have them. Otherwise
-   * they are only a backup.
+   * If true, the uploaded records serve as tiered storage, so brokers may delete their local
+   * copies. If false, they are only a backup.
    */
   readonly isTiered: boolean;
   /**
-   * After a restore, locates the data in the object store that a leader must fill its log with. It
-   * is cleared when those records are committed.
+   * Set on a partition that is being restored from a backup: where in the object store its leader
+   * finds the initial contents of the log. Cleared once those records are committed.
    */
   readonly seed: Extent | undefined;
   /** Retention deletes nothing before this wall time. */

@@ -6,8 +6,8 @@ import type { Plain } from './part.ts';
 
 export interface Assignment {
   /**
-   * Never empty. The first one is the preferred leader. During a move: `move.to`, followed by the
-   * replicas that will be removed.
+   * The partition's replicas, at least one, with the preferred leader first. During a reassignment,
+   * the target replicas come first, followed by the replicas that will be removed.
    */
   readonly replicas: readonly BrokerId[];
   /** The running reassignment, if there is one. Needs metadata.version 8. */
@@ -47,7 +47,7 @@ const MOVE_REASONS = [
   'cancel',
 ] as const;
 
-/** Why a partition moves. Only `user` means that a user has chosen the brokers. */
+/** Why a partition is being reassigned. Except with `user`, the controller has chosen the target brokers. */
 export type MoveReason = (typeof MOVE_REASONS)[number];
 
 /**

@@ -25,7 +25,7 @@ export interface BalancerState {
 export interface BalancerImage {
   /** Whether `balancer.mode` defaults to `auto`. True if the version that created the cluster had the balancer. */
   readonly isAutoByDefault: boolean;
-  /** The rebalance that is running: started by mode `auto`, or by a user. */
+  /** Whether a rebalance is running, and if so, whether it was started automatically or by a user. */
   readonly rebalance: (typeof REBALANCES)[number];
   /**
    * The limit on the total copy rate of a rebalance's partition reassignments; 0 means no limit.

@@ -1,4 +1,4 @@
-/** The settings of nodes that were changed while the cluster ran. The server knows their names and valid values. */
+/** Stores dynamic broker settings as text. Their names and values are validated by `@relevo/node`. */
 import { NO_BROKER, brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { validateText } from './limits.ts';

@@ -26,8 +26,8 @@ export interface BrokerImage {
   readonly rack: string;
   readonly listeners: readonly ListenerAddress[];
   /**
-   * A fenced broker leads nothing. It is in an in-sync set only if it has registered and not served
-   * yet, or if it was the last member.
+   * Whether the broker is fenced, and so leads no partition. It can still be in an ISR if it has
+   * just restarted, or if no other member of that ISR was alive.
    */
   readonly fenced: boolean;
   /**
@@ -68,7 +68,7 @@ export type BrokerRecord =
   | BrokerDegradationRecord
   | BrokerRemovalRecord;
 
-/** A broker has started. It is fenced and has a new epoch. */
+/** The metadata record for a broker's start. The broker gets a new epoch, and is initially fenced. */
 export interface BrokerRegistrationRecord {
   readonly kind: 'brokerRegistration';
   readonly brokerId: BrokerId;
@@ -77,7 +77,7 @@ export interface BrokerRegistrationRecord {
   readonly incarnationId: string;
   /** The id of the data directory. A wiped or replaced disk has another one. */
   readonly directoryId: string;
-  /** host:port of the first listener. */
+  /** The address, as host:port, that the broker advertises to clients of its first gRPC listener. */
   readonly clientAddress: string;
   /** The address at which other nodes reach the broker, as host:port. */
   readonly peerAddress: string;

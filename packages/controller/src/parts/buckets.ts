@@ -7,10 +7,7 @@ import type { Draft } from './part.ts';
 
 type Key = string | number;
 
-/**
- * A map that is split into buckets by the hash of the key. No bucket is empty, so equal contents
- * have equal buckets.
- */
+/** A map that is split into smaller maps by the hash of the key. Empty buckets are always removed. */
 export type Buckets<K extends Key, Value> = ReadonlyMap<number, ReadonlyMap<K, Value>>;
 
 const BUCKETS = 251;

@@ -7,23 +7,23 @@ import { COUNTER_MAX, validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /**
- * How many claims (optimistic locks of admin changes) the image remembers: twice the number of
- * topics that one Kafka request can create.
+ * How many optimistic locks of recent admin changes are kept. That is enough for two Kafka requests
+ * that each create the maximum number of topics.
  */
 export const CLAIMS_KEPT = 10_000;
 
 export interface ChangeClaim {
   readonly kind: 'changeClaim';
-  /** The sequence number of the admin change. All claims of one change have the same number. */
+  /** The sequence number of the admin change that took this optimistic lock. */
   readonly sequence: number;
   readonly subject: string;
   readonly digest: number;
 }
 
 export interface ClaimsState {
-  /** The last claim (optimistic lock of an admin change) on each subject, oldest first. */
+  /** For each resource path, the optimistic lock of the last admin change that touched it. Oldest first. */
   readonly claims: ReadonlyMap<string, ChangeClaim>;
-  /** The sequence number of the latest admin change's claim; 0 if there is none. */
+  /** The sequence number of the latest admin change; 0 if there has been none. */
   readonly lastClaim: number;
 }
 

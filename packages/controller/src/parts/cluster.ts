@@ -14,8 +14,8 @@ export interface ClusterState {
   /** The finalized feature levels; see `features.ts`. */
   readonly features: FeatureLevels;
   /**
-   * Whether deleted topics are kept for a restore unless a setting says otherwise. True if the
-   * cluster was created at a feature level that supports this.
+   * Whether deleted topics stay restorable if `deleted.topic.retention.ms` is not set. False in
+   * clusters that were created before this feature existed.
    */
   readonly hasUndoByDefault: boolean;
 }

@@ -7,8 +7,8 @@ import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /**
- * How many deleted users are remembered. Coordinators act on a deletion within a second, for
- * example on the user's MQTT sessions, so the oldest deletions can be forgotten.
+ * How many deleted users the metadata lists. Brokers use the list to clean up a user's state, such
+ * as MQTT sessions. They do that within a second, so old entries can be dropped.
  */
 const KEPT = 50_000;
 const NAME_MAX = 1024;
@@ -16,10 +16,7 @@ const NAME_MAX = 1024;
 export interface UserDeletion {
   readonly kind: 'userDeletion';
   readonly user: string;
-  /**
-   * The new epoch of the user's name, greater than that of every earlier deletion. The controller
-   * sets it.
-   */
+  /** A number that rises with every user deletion. It distinguishes the deleted user from a later one of that name. */
   readonly epoch: number;
 }
 

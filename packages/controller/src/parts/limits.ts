@@ -23,7 +23,7 @@ export function validateText(
 ): string | undefined {
   if (text.length < least) return `${what} is empty`;
   if (text.length > most) return `${what} has ${text.length} characters; the limit is ${most}`;
-  // Control characters would break log lines and terminals.
+  // Reject control characters, because this text may be printed in logs and terminals.
   return /\p{Cc}/u.test(text) ? `${what} has a control character` : undefined;
 }
 

@@ -34,8 +34,8 @@ export interface MirrorEntry {
   readonly kind: 'mirrorEntry';
   readonly name: string;
   /**
-   * The id of the last change by an administrator. A new id fences all requests that were based on
-   * an earlier one.
+   * The id of an administrator's last change to this mirror. Requests to change the mirror must
+   * quote this id, so those that were based on an older configuration are refused.
    */
   readonly changeId: string;
   readonly sourceClusterId: string;
@@ -43,8 +43,8 @@ export interface MirrorEntry {
   readonly definition: Uint8Array;
   readonly isPaused: boolean;
   /**
-   * Whether the mirror ignores new source topics. That is so from when all its topics are made
-   * writable (promoted) together, until an administrator alters the mirror.
+   * Whether the mirror ignores new topics in the source cluster. Set when all its topics are made
+   * writable together, and cleared when an administrator next alters the mirror.
    */
   readonly isClosed: boolean;
   readonly removed: boolean;
@@ -56,69 +56,69 @@ export type MirrorPhase = (typeof PHASES)[number];
 export interface MirroredTopic {
   readonly kind: 'mirroredTopic';
   readonly topicId: Uuid;
-  /**
-   * The name of the topic's mirror. Empty if the mirror has deleted the topic. If such a topic is
-   * restored, it is not copied any more, and must be prepared for promotion (sealed).
-   */
+  /** The name of the mirror that copies this topic; empty once the mirror has deleted the topic. */
   readonly mirror: string;
   /** The topic's name in the source cluster. */
   readonly name: string;
   readonly sourceTopicId: string;
   readonly phase: MirrorPhase;
-  /**
-   * During a promotion, the expected end offset of each source partition. Nothing beyond it is
-   * copied.
-   */
+  /** While the topic is being made writable, the offset up to which each partition must still be copied. */
   readonly ends: readonly number[];
   /** Why the topic's last promotion was cancelled. */
   readonly problem: string;
-  /** The topic's offsets at the mirror's failover point; undefined if that has no exact offsets for it. */
+  /** The offsets that a failover would roll this topic back to; undefined if they are not known exactly. */
   readonly moment: TopicMoment | undefined;
-  /** Where the topic's logs diverged from the other cluster's at its last promotion, failover or rejoin. */
+  /** The offsets at which this topic last diverged from its counterpart in the other cluster, as in a failover. */
   readonly cut: Cut | undefined;
   readonly removed: boolean;
 }
 
-/** The latest state of a mirror's source whose records have all been copied. */
+/** A mirror's failover point: the latest consistent state of the source cluster that has been fully copied. */
 export interface MirrorMoment {
   readonly kind: 'mirrorMoment';
   readonly mirror: string;
   /** Incremented each time the mirror stores a new failover point. */
   readonly version: number;
-  /** The wall time of the source state that a failover would return to; -1 until one is fully copied. */
+  /** The wall-clock time that a failover would roll the mirrored topics back to; -1 if there is none yet. */
   readonly timeMs: number;
-  /** The ids of producers whose transaction was committing, but did not yet have markers in all partitions. */
+  /** The ids of producers whose transaction was partly committed at `timeMs`: some of its markers were missing. */
   readonly committed: readonly number[];
   /** The id of the stored snapshot of the source cluster's consumer groups, queues and sessions. */
   readonly stateId: string;
   readonly stateChunks: number;
-  /** Whether this failover point covers all selected source topics, so that any other topic must be newer. */
+  /** Whether offsets were recorded for all mirrored topics that existed at `timeMs`, so any others are newer. */
   readonly hasAllTopics: boolean;
 }
 
 /**
- * A topic's log start offsets, last stable offsets and high watermarks, by partition, in the source
- * state that a failover returns to. A partition that is not listed was empty. Deletion, compaction
- * and uploads do not go past these offsets.
+ * The state that a failover would roll a mirrored topic back to: its log start offsets, last stable
+ * offsets and high watermarks, by partition. A partition that is not listed was empty. To keep the
+ * rollback possible, retention, compaction and uploads stop at these offsets.
  */
 export interface TopicMoment {
   readonly starts: readonly number[];
   readonly stables: readonly number[];
   readonly ends: readonly number[];
-  /** Whether a failover can use these offsets. If not, they only limit deletion, compaction and uploads. */
+  /**
+   * Whether a failover can already roll the mirrored topic back to these offsets. Retention,
+   * compaction and uploads stop at them in either case.
+   */
   readonly isReached: boolean;
 }
 
-/** Where a topic's history diverges between two clusters. Its logs are truncated to `ends`, if not empty. */
+/** The offsets at which a topic diverges between two clusters. The local logs are truncated there, if known. */
 export interface Cut extends Fork {
-  /** The wall time of the source cluster's state that the failover returns to, or -1. */
+  /** The wall-clock time that the failover rolls the mirrored topic back to; -1 if unknown. */
   readonly timeMs: number;
-  /** The other cluster's branch of the topic's history, which a former source adopts on becoming the mirror. */
+  /**
+   * Set when a former source cluster becomes the mirror. It is the timeline (history id) of the
+   * other cluster's topic, which the local topic takes over after its truncation.
+   */
   readonly timeline: Timeline | undefined;
-  /** The name of the topic in which the truncated records are saved. It is created only if there are any. */
+  /** The topic that keeps the records that are truncated from the mirrored topic. It is created only if needed. */
   readonly savedTopic: string;
   readonly savedRecords: number;
-  /** Warnings for the operator, such as which consumer groups may read records twice. */
+  /** Warnings for the operator about the failover, such as which consumer groups may read records twice. */
   readonly notes: readonly string[];
 }
 
@@ -130,8 +130,8 @@ export interface MirroredPartition {
 }
 
 /**
- * What the leaders of a mirrored partition must remember about its source. It seldom changes,
- * because the position of the copy is just the end of its log. Unknown offsets and times are -1.
+ * The state that a new leader of a mirrored partition needs to continue copying. It seldom changes,
+ * because the next offset to copy is not stored: that is the log end offset. Unknown values are -1.
  */
 export interface MirrorCheckpoint {
   /** The version of the checkpoint, which rises by one with each change. */
@@ -141,14 +141,14 @@ export interface MirrorCheckpoint {
    * or when it last skipped deleted records.
    */
   readonly startOffset: number;
-  /** The source has deleted this many offsets before they were read. */
+  /** The number of offsets that the source cluster deleted before the mirror could copy them. */
   readonly skipped: number;
   /**
    * The source cluster's leader epochs for the most recently copied records, each with its first
    * offset. An epoch is committed here before its records are appended.
    */
   readonly epochs: readonly { readonly epoch: number; readonly startOffset: number }[];
-  /** A wall time at which the mirrored partition was empty, or had all records of the source. */
+  /** A wall-clock time at which the mirrored partition was known to be caught up with its source, or still empty. */
   readonly caughtUpMs: number;
   /**
    * Until this wall time, compaction in the source cluster keeps every tombstone and transaction
@@ -174,11 +174,11 @@ export interface MirrorCheckpoint {
    * fixes it.
    */
   readonly finalOffset: number;
-  /** The transactions that were open at `finalOffset`, and are therefore aborted. */
+  /** The transactions that were still open when mirroring ended. This cluster aborts them. */
   readonly aborted: readonly { readonly producerId: number; readonly firstOffset: number }[];
   /**
-   * Whether the partition is ready for promotion: the abort markers for all transactions in
-   * `aborted` are committed.
+   * Whether the mirrored partition is ready to become writable: copying has ended, and abort
+   * markers are committed for all transactions that were still open.
    */
   readonly isSealed: boolean;
 }
@@ -221,7 +221,7 @@ export function readOnlyTopic(state: MirrorsState, id: Uuid): MirroredTopic | un
   return topic?.phase === 'promoted' ? undefined : topic;
 }
 
-/** Whether the topic's logs are about to be rewound. Nothing is appended to them until then. */
+/** Whether the mirror is about to truncate the topic's logs. Nothing may be appended until it has done so. */
 export const awaitsRewind = ({ phase }: MirroredTopic): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
@@ -314,7 +314,7 @@ export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>
   },
 };
 
-/** Removes the mirror entry of a purged topic, unless the topic still belongs to a mirror. */
+/** Drops the mirroring state of a permanently deleted topic, if it was the mirror itself that deleted the topic. */
 export function dropDetached(topicId: Uuid, draft: Draft<MirrorsState>): void {
   if (draft.state.mirroredTopics.get(topicId)?.mirror === '') removeEntry(topicId, draft);
 }

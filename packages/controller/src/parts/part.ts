@@ -11,7 +11,7 @@ import type { WritableMap } from '../layered-map.ts';
  */
 export type FieldDefinitions<State, Records> = {
   readonly [Field in keyof State]-?: {
-    /** The value before the first record. */
+    /** The field's initial value, before any metadata record has been applied. */
     readonly empty: State[Field];
     /**
      * Returns the metadata records that rebuild this field from a snapshot. Equal values must give
@@ -29,20 +29,20 @@ export type RecordDefinitions<Records extends { readonly kind: string }, Target>
 export interface RecordDefinition<Record, Target> {
   /** Makes the record from decoded fields. Throws a RangeError if an id is invalid. */
   readonly parse: (fields: PlainFields<Record>) => Record;
-  /** What is wrong with the record on its own; undefined if nothing is. See `limits.ts`. */
+  /** Checks a metadata record's fields, without looking at the cluster's state. Returns the problem, if any. */
   readonly validate: (record: Record) => string | undefined;
   /** Applies the record. Asserts that it does not contradict the image. */
   readonly replay: (record: Record, draft: Target) => void;
 }
 
-/** The next image, while records are applied to it. */
+/** A mutable working copy of the cluster metadata, to which metadata records are applied. */
 export interface Draft<State> {
   /**
-   * The next image's fields. Assign new values to them: the present values are shared with older
-   * images, and must not be modified.
+   * The fields of the metadata image being built. Replace a field's value instead of mutating it,
+   * because older images share that value.
    */
   readonly state: { -readonly [Field in keyof State]: State[Field] };
-  /** A copy of the map that may be modified. A map is copied only once per draft. */
+  /** Returns a mutable copy of `map`, or `map` itself if it is a copy that this draft has already made. */
   readonly writable: <Key, Value>(map: ReadonlyMap<Key, Value>) => WritableMap<Key, Value>;
 }
 

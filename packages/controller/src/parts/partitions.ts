@@ -21,8 +21,9 @@ const NOBODY: readonly BrokerId[] = [];
 
 export interface PartitionImage extends Assignment {
   /**
-   * In-sync replicas, in the order of `replicas`. Empty only if the last member has lost its copy:
-   * it returned with another disk, or its log is damaged and replicas in `elr` have everything.
+   * The in-sync replicas, in the order of `replicas`. Empty only if the last in-sync replica has
+   * lost its data: its disk was replaced, or its log is damaged while an eligible leader replica
+   * exists.
    */
   readonly isr: readonly BrokerId[];
   /**

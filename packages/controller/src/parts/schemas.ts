@@ -17,7 +17,7 @@ import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 export const SUBJECT_LENGTH_MAX = 1024;
-/** The placeholder subject name for the settings that the default context's subjects inherit. */
+/** The pseudo subject under which the schema registry stores its global default settings. */
 export const ALL_SUBJECTS = '';
 /** The fixed overhead that each schema, version and setting adds to the size of the registry. */
 const ENTRY_SIZE = 100;
@@ -29,7 +29,7 @@ export interface SchemaReference {
 }
 
 export interface StoredSchema {
-  /** The registry context (namespace) of the schema's id. References without a context resolve in it too. */
+  /** The registry context (namespace) of the schema. It is also the default context of the schema's references. */
   readonly context: string;
   readonly id: number;
   /** The schema's GUID. It equals `digest`, unless the schema was imported with another GUID. */
@@ -67,7 +67,7 @@ export interface SubjectSetting {
   readonly kind: 'subjectSetting';
   readonly subject: string;
   readonly name: string;
-  /** The new value. If it is empty, the subject inherits the setting. */
+  /** The setting's new value. An empty string resets it, so that the subject uses the registry's default. */
   readonly value: string;
 }
 
@@ -94,7 +94,7 @@ export interface SchemasState {
   readonly schemasByGuid: Nested<string, number, true>;
   /** For each schema id, the subject versions that use it, in all contexts. */
   readonly schemaUses: Nested<number, string, SchemaVersion>;
-  /** The sum of `sizeOf` over all stored schemas, versions and settings. */
+  /** The approximate size of all stored schemas, versions and settings, in characters. */
   readonly registrySize: number;
 }
 

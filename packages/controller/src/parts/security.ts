@@ -1,4 +1,4 @@
-/** Users, rights and quotas. Each is a set of entries, and a record puts or removes one entry. */
+/** The part of the cluster metadata that holds users, ACLs and quotas. */
 import { listText } from '@relevo/base/list-text';
 import { ACTIONS, RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
@@ -39,8 +39,8 @@ export interface RoleMember {
 }
 
 /**
- * Whom a quota applies to. An undefined field is not part of the entity. An empty one stands for
- * each user, client id or address that has no quota of its own.
+ * The clients that a quota applies to. Undefined fields are ignored. An empty string means the
+ * default quota: `user: ''` applies to each user that has no quota of its own.
  */
 export interface QuotaEntity {
   readonly user: string | undefined;
@@ -158,10 +158,7 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
 export const isSecurityRecord = (record: { readonly kind: string }): record is SecurityChange =>
   record.kind in SECURITY_RECORDS || record.kind === 'userDeletion';
 
-/**
- * Checks the action and resource type of a right. For an unknown one, it throws a RangeError that
- * lists the valid values.
- */
+/** Parses the permission in an ACL. Throws a RangeError for an unknown action or resource type. */
 export const parseRight = ({ action, type, name }: PlainFields<Right>): Right => ({
   action: oneOf('action', action, ACTIONS),
   type: oneOf('type of resource', type, RESOURCE_TYPES),

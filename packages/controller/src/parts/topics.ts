@@ -62,7 +62,7 @@ export interface TopicCreationRecord {
   readonly name: string;
   /** Whether only the brokers' own services write to the topic. */
   readonly internal: boolean;
-  /** The topic's name in directories, committed offsets and transactions. Default: `name`. */
+  /** The permanent name under which the topic's logs, offsets and transactions are stored. Default: `name`. */
   readonly storageName?: string | undefined;
 }
 
@@ -75,7 +75,7 @@ export interface TopicHidingRecord {
   readonly deletedMs: number;
 }
 
-/** Restores a topic: clients can see it under `name`. */
+/** The metadata record that undeletes a topic under `name`, or marks it as restored from a backup or mirror. */
 export interface TopicRestorationRecord {
   readonly kind: 'topicRestoration';
   readonly topicId: Uuid;
@@ -102,7 +102,7 @@ export interface TopicRemovalRecord {
   readonly topicId: Uuid;
 }
 
-/** Ids of deleted topics, oldest first. Only in snapshots. */
+/** Lists the ids of deleted topics, oldest first. This record occurs only in metadata snapshots. */
 export interface DeletedTopicsRecord {
   readonly kind: 'deletedTopics';
   readonly topicIds: readonly Uuid[];
@@ -243,7 +243,7 @@ export interface TopicChanges {
   readonly purgedTopics: readonly StoredTopic[];
   /** Existing topics with changed settings. */
   readonly reconfiguredTopics: readonly StoredTopic[];
-  /** Changed partitions of all stored topics, including new partitions. */
+  /** The new and changed partitions, including those of deleted topics that can still be restored. */
   readonly partitions: readonly PartitionDelta[];
 }
 
@@ -275,8 +275,8 @@ interface TopicDraft extends EditedPartitions {
 }
 
 /**
- * The topics while records are applied. It copies a topic's list of partitions only once, so an
- * entry that moves 5,000 leaders needs one pass.
+ * A mutable working copy of the topics, to which metadata records are applied. A topic's list of
+ * partitions is copied only on its first change, so that changing thousands of leaders stays cheap.
  */
 export class TopicsDraft {
   readonly #base: TopicsState;
@@ -291,7 +291,7 @@ export class TopicsDraft {
     this.#base = base;
   }
 
-  /** The copy of an existing topic that may be modified. */
+  /** Returns a mutable copy of an existing topic. Repeated calls return the same copy. */
   edit(id: Uuid): TopicDraft {
     const known = this.#drafts.get(id);
     if (known !== undefined) return known;
@@ -452,8 +452,8 @@ function reindexed(
     dropped.filter(isHiddenTopic),
     added.filter(isHiddenTopic),
   );
-  // If all topics are live and stored under their own names, the indexes by name and by storage
-  // name are one map. A change then copies only two maps: by id and by name.
+  // Usually no topic is deleted or renamed, so `topicsByStorageName` equals `topicsByName`. Share
+  // one map between the two then, which saves a copy on each change.
   const areNamesSame =
     (base.topicsByStorageName === base.topicsByName || base.storedTopics.size === 0) &&
     added.every((topic) => isLiveTopic(topic) && topic.name === topic.storageName);
@@ -478,7 +478,7 @@ function updated<Topic extends StoredTopic, Key extends keyof Topic>(
 ): ReadonlyMap<Topic[Key], Topic> {
   if (added.length === 0 && dropped.length === 0) return map;
   const copy = LayeredMap.copyOf(map, Math.max(added.length, dropped.length));
-  // Add before deleting, so that a replaced topic keeps its place in the map's order.
+  // Overwrite a changed topic instead of deleting it first, so that it keeps its place in the map.
   for (const topic of added) copy.set(topic[key], topic);
   for (const topic of dropped) if (copy.get(topic[key]) === topic) copy.delete(topic[key]);
   return copy;

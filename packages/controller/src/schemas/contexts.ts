@@ -1,6 +1,6 @@
 /**
- * Finds the context of a topic's schemas. A record has only an id, and imports can give one id a
- * different schema in each context.
+ * Finds the schema registry context (namespace) to use for a topic. A record carries only a schema
+ * id, and after imports the same id can mean different schemas in different contexts.
  */
 import { ApiError } from '@relevo/base/errors';
 import {
@@ -21,7 +21,7 @@ type Topics = Pick<ClusterImage, 'topicsByName'>;
 export const contextOfTopic = ({ topicsByName }: Topics, topic: string): string | undefined =>
   contextSetTo(topicsByName.get(topic)?.config.get(CONTEXT_SETTING));
 
-/** Returns the full name of a subject that is used for the records of `topic`. */
+/** Prefixes `subject` with the schema registry context (namespace) that is configured for `topic`, if any. */
 export const subjectInTopic = (image: Topics, topic: string, subject: string): string =>
   qualified(contextOfTopic(image, topic) ?? '', subject);
 
@@ -49,9 +49,9 @@ export function contextsWithUse(
 }
 
 /**
- * Returns the context of a schema id or GUID in a record of `topic`, whose reader expects `subject`.
- * Throws INVALID_CONFIG if it could mean different schemas, because the wrong one may decode the
- * record without an error. The error names only contexts in which the reader `mayRead` the schema.
+ * Returns the registry context (namespace) in which to look up the schema id or GUID of a record
+ * from `topic`. Throws INVALID_CONFIG if that is ambiguous, because the wrong schema could silently
+ * decode to wrong data. The error hides the names of contexts that the caller may not read.
  */
 export function contextOfRecord(
   image: SchemasState & Topics,

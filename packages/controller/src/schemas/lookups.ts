@@ -56,7 +56,7 @@ export function settingsOf({ subjectSettings }: SchemasState, subject: string): 
   };
 }
 
-/** This setting names the mirror that copies a subject. Clients neither see nor set it. */
+/** The key of a hidden subject setting, whose value names the mirror that copies the subject from its source. */
 export const COPIED_BY = 'mirror';
 
 export const mirrorOf = ({ subjectSettings }: SchemasState, subject: string): string =>
@@ -126,7 +126,7 @@ export function schemasNamed(
     .filter((one) => context === undefined || one.context === context);
 }
 
-/** Returns the subject versions, including soft-deleted ones, that use what `schemasNamed` finds. */
+/** Returns the subject versions, including soft-deleted ones, whose schema has the id, GUID or digest `name`. */
 export const usesOf = (
   state: SchemasState,
   name: number | string,

@@ -97,7 +97,7 @@ export interface SchemaChange {
 
 export interface SchemaChangeAnswer {
   readonly isStale: boolean;
-  /** The number of the added version. Like `id` and `guid`, it is set only for an addition. */
+  /** The number of the newly registered schema version. Set only if the request registered a schema. */
   readonly version: number;
   readonly id: number;
   readonly guid: string;
@@ -122,8 +122,8 @@ export function basisOf(
       valueIn(state.subjects, to.subject)?.get(to.version),
     ),
   ];
-  // List the fields explicitly: broker and controller compare this JSON, and may run different
-  // versions.
+  // The broker and the controller must build identical JSON here, even if they run different
+  // versions. So list the settings explicitly, which leaves out any that a later version adds.
   const { compatibility, mode, normalize, own } = settingsOf(state, subject);
   return JSON.stringify([
     { compatibility, mode, normalize, own },
@@ -136,7 +136,8 @@ export function decideAlterSchemas(
   change: SchemaChange,
 ): Plan & { readonly atomic: boolean } {
   try {
-    // A deletion is not atomic, because a large subject's may not fit into one metadata log entry.
+    // Deleting a subject with many versions may take several metadata log entries, so it is not
+    // atomic.
     return { ...planSchemaChange(image, change), atomic: change.change.case !== 'deletion' };
   } catch (error) {
     if (error instanceof RegistryError) return { ...STALE, atomic: true };
@@ -240,9 +241,9 @@ function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan
 }
 
 /**
- * Handles a local schema version whose number the mirror's source uses for another schema, `id`. If
- * the topic's diverging records were saved to a separate topic after a failover, the local version
- * moves to that topic's subject, so that they stay readable. Otherwise this throws.
+ * Resolves a conflict in which the mirror's source has a different schema (`id`) under the same
+ * subject and version as `own`. If a failover moved the topic's local records to a separate topic,
+ * `own` moves to that topic's subject, so that those records stay readable. Otherwise this throws.
  */
 function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaRecord[] {
   const { subject, version } = own;
@@ -332,10 +333,7 @@ function entryFor(state: SchemasState, schema: StoredSchema): SchemaEntry {
   );
 }
 
-/**
- * The next unused schema id. After an import of the highest possible id, the free ones below it are
- * used.
- */
+/** Returns the next schema id. If an import has taken the maximum id, searches downwards for an unused one. */
 function freeId({ lastSchemaId, schemas }: SchemasState): number {
   let id = Math.min(lastSchemaId + 1, SCHEMA_ID_MAX);
   while (valueIn(schemas, id) !== undefined) id--;

@@ -180,9 +180,9 @@ export class ArchiveController implements Component {
   }
 
   /**
-   * Lists the tiered records that a reset of the archive would lose. While the object store works,
-   * this includes logs that are still complete on disk, since local retention may trim them at any
-   * time.
+   * Lists the tiered records that would be lost if the cluster started over with an empty archive.
+   * While the object store works, logs that are still complete on disk are listed too, because
+   * local retention may delete their old segments at any time.
    */
   async #planReset(
     generation: string,
@@ -228,15 +228,15 @@ export class ArchiveController implements Component {
   }
 
   /**
-   * Erases the purged topics of this name from the object store. Topics that are already marked as
-   * erased are erased again, because the first attempt may have failed.
+   * Deletes from the object store the records of all permanently deleted topics that had this name.
+   * Topics already marked as erased are included, because the earlier attempt may have failed.
    */
   async #erase(
     name: string,
     generation: string,
   ): Promise<{ points: PointSummary[]; warnings: string[] }> {
     const { catalog, image } = this.#deps;
-    // Wait for any restore point that is being made, because it may still hold the topic.
+    // Wait until no backup is in progress, because it could still include the topic to be erased.
     const { ids, points } = await this.#keeper.turns.run(() => this.#purged(name));
     // Also search expired restore points whose objects are kept (pinned) because a restore has used
     // them.

@@ -42,13 +42,13 @@ const REQUEST_MS = 15_000;
 const REQUEST_RETRY_MS = 250;
 /** The most expired restore points to delete in one run, so that a large backlog does not delay new ones. */
 const EXPIRED_PER_TURN = 20;
-/** Once backups have failed for this long (longer than a failover), they may skip leaderless partitions. */
+/** Once backups have been failing for this long, which exceeds a failover, they may skip leaderless partitions. */
 const PARTIAL_AFTER_MS = 10_000;
 
 export class ArchiveKeeper {
   /**
-   * The lock for making a restore point, restoring, and beginning a round of garbage collection. A
-   * new round would make a restore point or restore that is in progress fail.
+   * A lock that lets only one of these run at a time: a backup, a restore, or the start of a
+   * garbage collection in the object store. Starting a collection would make the other two fail.
    */
   readonly turns: Semaphore = new Semaphore(1);
   readonly health: StoreHealth;
@@ -63,8 +63,9 @@ export class ArchiveKeeper {
   readonly #undeletable = new Map<string, string>();
   readonly #failures: Counter;
   /**
-   * The last restore point that this node has published in the object store. It starts undefined,
-   * because a former controller may have failed between committing a point and publishing it.
+   * The last restore point that this node has added to the object store's catalog. It starts
+   * undefined, so that a new controller adds the latest point again, in case its predecessor
+   * crashed before that.
    */
   #published: PointSummary | undefined;
   /**
@@ -166,9 +167,9 @@ export class ArchiveKeeper {
     return this.turns.run(async () => {
       const { archive: former, clusterId = '' } = image();
       const next = await this.#newGeneration(dropsRemoteParts);
-      // Register the cluster's previous folder in the object store again, so that an operator can
-      // list and release it. Leaders may have kept uploading to it after the store's contents were
-      // lost.
+      // If the object store was wiped, the cluster's old folder is no longer in its catalog, but
+      // leaders may have kept uploading there. Register the folder again, so that an operator can
+      // see and delete it.
       if (former !== undefined) await catalog.register(former.generation, clusterId);
       return next;
     });
@@ -226,8 +227,8 @@ export class ArchiveKeeper {
     this.#timer = timers.after(TICK_MS, this.#tick);
     const isOn =
       controller.isActive() && levelOf(image().features, METADATA_VERSION) >= ARCHIVE_LEVEL;
-    // A cluster without topics may be waiting to be restored, and must not put empty restore points
-    // beside the real ones.
+    // Do not back up a cluster that has no topics yet. It may be about to be restored, and its
+    // empty backups could be mistaken for the real ones in the same object store.
     const isExpected =
       isOn && this.#intervalMs > 0 && (image().points.size > 0 || hasTopics(image()));
     this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
@@ -299,8 +300,8 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Returns the cluster's archive metadata. Rejects unless this node is the active controller, and
-   * its object store is the one that the cluster is registered in.
+   * Returns the cluster's archive metadata. Rejects if this node is not the active controller, or
+   * if the configured object store does not have this cluster's folder.
    */
   async #checked(): Promise<ArchiveChange> {
     const { controller, catalog, image } = this.#deps;
@@ -345,9 +346,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Publishes the last restore point, and removes expired ones. A point is withdrawn from the
-   * object store's list before it leaves the metadata, so each published point still has its
-   * objects.
+   * Adds the latest restore point to the object store's catalog, and removes expired ones. A point
+   * leaves the catalog before the cluster metadata, so that a listed point is never
+   * garbage-collected.
    */
   async #updateList(): Promise<void> {
     const { controller } = this.#deps;
@@ -377,9 +378,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Begins a round of garbage collection in the object store. Rounds are numbered, and an upload
-   * that began two rounds ago can no longer be committed. So the retry of a failed round reuses its
-   * number: otherwise repeated retries would keep slow uploads from ever committing.
+   * Begins a garbage collection in the object store, and increments the count of collections. An
+   * upload is refused if that count has risen twice since it began. So retrying a failed collection
+   * does not increment the count again, or slow uploads might never succeed.
    */
   async #beginRound(isForced: boolean): Promise<{ image: ClusterImage; strays: Head[] }> {
     const { controller, clock, image } = this.#deps;

@@ -1,4 +1,4 @@
-/** Runs each of the controller's tasks in the object store when it is due, with pauses after failures. */
+/** Schedules the controller's periodic object store tasks, such as backups, with a backoff after failures. */
 import { failureOf } from '@relevo/archive/objects';
 import type { Ports } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
@@ -29,7 +29,7 @@ export class ArchiveTasks {
     );
   }
 
-  /** Starts the tasks that are due. `isOn` tells whether this node is responsible for them. */
+  /** Starts the tasks that are due. `isOn` is false if none may run, as on a standby controller. */
   review(isOn: boolean): void {
     const { clock } = this.#deps;
     for (const task of this.#tasks) {
@@ -59,6 +59,6 @@ export class ArchiveTasks {
   }
 }
 
-/** The time since `wallMs`. It is an absolute value, so a future timestamp from a wrong clock blocks no task. */
+/** The absolute time between now and `wallMs`. So a timestamp far in the future cannot postpone a task for long. */
 export const ageOf = ({ clock }: Pick<Ports, 'clock'>, wallMs: number): number =>
   Math.abs(clock.wallMs() - wallMs);

@@ -24,14 +24,14 @@ import { committingIn, replayBackup } from './stored-points.ts';
 const BATCH_BYTES = 256 * 1024;
 
 export interface Fences {
-  /** The records to add to each of the coordinators' partitions. */
+  /** The records that fence old group members and producers, by the coordinator log to append them to. */
   readonly records: ReadonlyMap<PartitionBackup, readonly CoordinatorRecord[]>;
   /** The ids of producers whose transaction was committing. Undefined if the transaction log's backup is damaged. */
   readonly committed: readonly number[] | undefined;
   readonly warnings: readonly string[];
 }
 
-/** Reads the coordinators' logs in a restore point, whose cluster image is `source`. */
+/** Builds the records that fence a backup's group members and producers. `source` is the backup's metadata. */
 export async function fencesFor(
   deps: ArchiveDeps,
   source: ClusterImage,
@@ -71,7 +71,7 @@ export async function fencesFor(
   return { records, committed, warnings };
 }
 
-/** Returns the partition's backup with `records` appended. Their bytes go into `object`, for a later upload. */
+/** Returns a copy of a partition's backup with `records` appended. The caller must then upload `object`. */
 export function withRecords(
   { clock, crc32c }: ArchiveDeps,
   backup: PartitionBackup,

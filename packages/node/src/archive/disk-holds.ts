@@ -1,9 +1,9 @@
-/** Names what may keep erased records on the brokers' disks beyond `erasure.deadline.ms`. */
+/** Lists the reasons why deleted records may stay on the brokers' disks for longer than `erasure.deadline.ms`. */
 import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 
-/** Lists why brokers may miss `erasure.deadline.ms`. `answers` has the status of those that replied, by id. */
+/** Lists why brokers may keep deleted records beyond `erasure.deadline.ms`. `answers` has their status reports. */
 export function diskHolds(
   image: ClusterImage,
   deadlineMs: number,
@@ -30,7 +30,7 @@ export function diskHolds(
   );
 }
 
-/** Maps broker ids to the name of one partition in which that broker is out of sync, or has no leader. */
+/** Finds the brokers with a replica that is out of sync or leaderless, and names one such partition for each. */
 function laggingReplicas(image: ClusterImage): Map<number, string> {
   const found = new Map<number, string>();
   for (const { name, partitions } of image.topicsById.values())

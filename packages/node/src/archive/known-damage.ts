@@ -20,7 +20,7 @@ const SPANS_MAX = 1000;
 const PROBLEMS_MAX = 10;
 const REPAIR_MS = 600_000;
 const REPAIRS_AT_ONCE = 4;
-/** Lost offset ranges are rechecked in the object store at this interval, multiplied by their number. */
+/** With n unreadable offset ranges in the object store, they are read again every n times this interval. */
 const RECHECK_MS = 10_000;
 
 export class KnownDamage {
@@ -70,14 +70,14 @@ export class KnownDamage {
     }
   }
 
-  /** Asks leaders to upload damaged ranges again, and checks whether lost ranges have become readable. */
+  /** Asks leaders to upload damaged offset ranges again. Ranges with no local copy are only checked again. */
   async settle(): Promise<void> {
     const { catalog, clock } = this.#deps;
     await catalog.checkRegistered(this.#generation);
     const failures: unknown[] = [];
     const settle = (span: DamagedSpan): Promise<unknown> =>
       this.#remainderOf(span).then(
-        // If the damaged range was merged into a larger one meanwhile, leave it for the next run.
+        // Update the damaged offset range, unless it was merged with another during the repair.
         (rest) => this.spans.includes(span) && rest !== span && this.#replace([span], rest),
         (error: unknown) => failures.push(error),
       );
@@ -90,7 +90,7 @@ export class KnownDamage {
     if (failures.length > 0) throw failures[0];
   }
 
-  /** Tries to repair an offset range, and returns the part that stays damaged: `span` itself if unchanged. */
+  /** Tries to repair a damaged offset range. Returns the part that is still damaged, or undefined if none is. */
   async #remainderOf(span: DamagedSpan): Promise<DamagedSpan | undefined> {
     if (!this.#isNeeded(span)) return undefined;
     const localStart = span.isLost ? span.endOffset : await this.#repair(span);

@@ -1,11 +1,11 @@
 /**
- * Makes one restore point. All brokers prepare, and then freeze their high watermarks while the
- * controller takes the cluster image. The brokers upload their records. Finally the controller
- * writes the point's head (the root of its objects), and commits it to the metadata log.
+ * Makes one restore point (a backup of the cluster). All brokers briefly freeze their high
+ * watermarks while the controller captures the cluster metadata. The brokers then upload their
+ * records. Finally the controller writes the point's root object, and records it in the metadata
+ * log.
  *
- * The high watermarks and the image are from one moment, so a restore can finish the decided
- * transactions and abort the others. The commit proves that this node was still the active
- * controller.
+ * Because all partitions are captured at the same instant, a restore can complete the transactions
+ * that were committing, and abort the others. A deposed controller fails at the last step.
  */
 import type { Head } from '@relevo/archive/catalog';
 import { metadataFolder, newPointId, uniqueKey } from '@relevo/archive/keys';
@@ -53,8 +53,8 @@ interface Cut {
 }
 
 /**
- * Makes a restore point, and commits it to the metadata. Returns its head (the root of its
- * objects), which the caller must publish in the object store.
+ * Makes a restore point (a backup of the cluster), and records it in the metadata log. Returns its
+ * description, which the caller must add to the object store's catalog.
  */
 export async function makePoint(
   deps: ArchiveDeps,
@@ -153,7 +153,8 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
       throw unavailable('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
   } catch (error) {
-    // A failed cancellation is harmless: a broker unfreezes its high watermarks by itself.
+    // Cancel the backup on all brokers. If that fails, they unfreeze their high watermarks by
+    // themselves.
     askAll(methods.cancelPoint, HOLD_MS).catch(() => undefined);
     throw error;
   }

@@ -1,7 +1,7 @@
 /**
- * Lets backups continue while some partitions have no working leader. A partial restore point
- * reuses their previous backups. So it is not a consistent snapshot, and is never chosen as
- * `latest`.
+ * Lets backups continue while some partitions have no working leader, by reusing those partitions'
+ * older backups. Such a "partial" restore point is inconsistent, so it is used only if chosen by
+ * id.
  */
 import { partitionsOf } from '@relevo/archive/backups';
 import type { PointSummary } from '@relevo/archive/catalog';
@@ -17,7 +17,7 @@ import type { ArchiveDeps } from './archive-deps.ts';
 
 const NAMED_MAX = 10;
 
-/** Returns an older backup for each partition that no broker has listed in `lists`, keyed by partition name. */
+/** Finds an older backup for each partition that is missing from `lists`, the brokers' lists of new uploads. */
 export async function stalePartitions(
   deps: ArchiveDeps,
   image: ClusterImage,
@@ -49,7 +49,7 @@ export async function stalePartitions(
   return stale;
 }
 
-/** Whether the backup has records that a mirror has since truncated from the log. */
+/** Whether a partition's backup has records that were later truncated from its log, as in a mirror's failover. */
 const hasRewound = (
   topic: LiveTopic,
   { partition, leaderEpoch, endOffset }: PartitionBackup,
@@ -58,7 +58,7 @@ const hasRewound = (
     ({ offset, afterEpoch }) => leaderEpoch <= afterEpoch && offset < endOffset,
   );
 
-/** Builds a partition's backup from its leader's regular uploads. Used if no earlier restore point has one. */
+/** Builds a partition's backup from whatever records its leaders have already uploaded to the object store. */
 function uploadsOf(
   { topicDefaults }: ArchiveDeps,
   image: ClusterImage,

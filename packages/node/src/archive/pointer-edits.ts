@@ -28,8 +28,9 @@ export function pointerEdit(
 }
 
 /**
- * Shortens running pauses of retention to the current `backup.restore.pause.ms`. A restore starts
- * these pauses, but may also bring in an `erasure.deadline.ms` that lowers that setting.
+ * A restore pauses retention for `backup.restore.pause.ms`. This shortens those pauses if the
+ * setting is lower now, as happens when the restored settings include a short
+ * `erasure.deadline.ms`.
  */
 export async function shortenPauses(deps: ArchiveDeps): Promise<void> {
   const image = deps.image();

@@ -12,11 +12,11 @@ export interface RemoteOnlyRecords {
   readonly topic: string;
   readonly partition: number;
   readonly startOffset: number;
-  /** The first offset that the leader still has on disk; -1 if the leader does not answer. */
+  /** The end of the range that only the object store has: the leader's local log start offset, or -1 if unknown. */
   readonly endOffset: number;
 }
 
-/** Lists each tiered log's offset range that only the object store has. Omits empty ranges if `isStoreLost`. */
+/** Lists, for each tiered partition, the offset range that is in the object store but not on the leader's disk. */
 export async function remoteOnlyRecords(
   deps: ArchiveDeps,
   isStoreLost: boolean,
@@ -24,7 +24,7 @@ export async function remoteOnlyRecords(
   const live = [...deps.image().brokers.values()].filter(({ fenced }) => !fenced);
   const localStarts = new Map<string, number>();
   const asked = live.map(async ({ id }) => {
-    // The partitions of a broker that does not answer are listed with an unknown end.
+    // Ask the broker for its local log start offsets. If it does not answer, they stay unknown.
     const { starts } = await deps.brokerCalls
       .call(id, ArchiveBrokerService.listLocalStarts, {}, overDistance(deps, ASK_MS))
       .catch(() => ({ starts: [] }));

@@ -1,4 +1,7 @@
-/** Restores a cluster or a topic. No records are copied: the new partitions point at the objects of the restore point. */
+/**
+ * Restores a cluster or a topic from a backup. The restored partitions refer to the backup's
+ * objects in the object store, so those objects are not copied.
+ */
 import { partitionsOf } from '@relevo/archive/backups';
 import { isWhole } from '@relevo/archive/catalog';
 import type { Head, PointSummary } from '@relevo/archive/catalog';
@@ -53,8 +56,8 @@ import {
 } from './stored-points.ts';
 
 /**
- * A restored cluster's metadata version starts at the wall time multiplied by this. No controller
- * commits changes that fast, so it exceeds every version that clients saw before the restore.
+ * A restored cluster's metadata version starts at the current time in ms, multiplied by this. No
+ * controller commits 100 changes per ms, so that is above any version that clients have seen.
  */
 const VERSIONS_PER_MS = 100;
 
@@ -85,7 +88,7 @@ export async function restoreCluster(
   const { catalog, random, logger } = deps;
   const image = deps.image();
   const scope = defined(image.archive, 'the archive of a restore');
-  // A repeated request succeeds, because the caller may have missed the first answer.
+  // A retry of a completed restore succeeds, because the caller may have missed the first answer.
   const isRepeat =
     scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
   if (!isRepeat) checkEmpty(image);
@@ -109,9 +112,9 @@ export async function restoreCluster(
   const backups = await partitionsOf(deps.objects, head);
   // A dry run skips reading the coordinators' logs, which can be large.
   const fences = await fencesFor(deps, source, writes ? backups : []);
-  // Tell the leaders which open transactions to commit, so that they write the markers before
-  // serving. Otherwise an old producer could add records of a later transaction to one that is
-  // committing.
+  // Some transactions were committing at the time of the backup. Have the leaders write their
+  // commit markers before serving clients. Otherwise a producer's next transaction could add
+  // records before the marker, and they would be committed too.
   const outcomes = fences.committed && { committed: fences.committed, timeMs: point.timeMs };
   const restore = new Restore(deps, scope, head, backups, fences);
   const isErased = await catalog.erasures(point.generation);
@@ -204,9 +207,8 @@ export async function restoreTopic(
 }
 
 /**
- * A restore from a restore point, while it is being prepared. For each new partition it collects a
- * seed, which says what the partition's first leader must load into its log. All seeds are uploaded
- * to the object store as one object.
+ * Prepares a restore from a backup. For each partition it builds a "seed": a description of the
+ * data that the first leader must load into its log. All seeds are uploaded as one object.
  */
 class Restore {
   readonly #deps: ArchiveDeps;
@@ -214,7 +216,7 @@ class Restore {
   readonly #pointId: string;
   readonly #backups: ReadonlyMap<string, PartitionBackup>;
   readonly #fences: Fences | undefined;
-  /** Whether topics, groups and transactions are all restored, and to the same point in time. */
+  /** Whether this restore brings topics, groups and transactions all back to the same point in time. */
   readonly #isConsistent: boolean;
   readonly #seeds: ObjectBuilder;
   readonly #topics: TopicFromPoint[] = [];
@@ -273,8 +275,8 @@ class Restore {
     });
     const timeline = branch(timelineOf(source), uuidFromBytes(this.#deps.random.bytes(16)), {
       ends: backups.map(({ endOffset }) => endOffset),
-      // Backups by older versions lack `stableOffset`. The end offset of the regular uploads is a
-      // safe substitute, because those never go past the last stable offset.
+      // Backups by older versions do not record the last stable offset. Fall back on `manifestEnd`,
+      // the end of the leader's background uploads, which never go past the last stable offset.
       stables: backups.map(({ stableOffset, manifestEnd }) => Math.max(stableOffset, manifestEnd)),
       committed: outcomes?.committed ?? [],
       isConsistent: this.#isConsistent,
@@ -319,9 +321,7 @@ class Restore {
 const usersOf = ({ credentials }: ClusterImage): Set<string> =>
   new Set([...credentials.values()].map(({ user }) => user));
 
-/**
- * Returns the users whose password in this cluster is not the one in `source`, the restore point.
- */
+/** Returns this cluster's users that the backup's metadata (`source`) lacks, or has with a different password. */
 const ownUsersOf = (image: ClusterImage, source: ClusterImage): Set<string> =>
   new Set(
     [...image.credentials].flatMap(([key, { user, salt }]) =>

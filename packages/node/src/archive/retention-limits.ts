@@ -52,7 +52,10 @@ export const limitsAfterRestore = (
     ]),
   );
 
-/** Sets the backup's default retention (`atPoint`) on topics that would inherit a lower one from `now`. */
+/**
+ * Keeps restored records from expiring early. If this cluster's default retention (`now`) is lower
+ * than the backed-up cluster's (`atPoint`), sets the old value on each topic that uses the default.
+ */
 export function keepRecords(
   atPoint: Limits,
   restored: readonly LiveTopic[],
@@ -84,7 +87,7 @@ export function keepRecords(
   return { topics, warnings };
 }
 
-/** Sets the backup's retention of committed offsets in the metadata to restore, if this cluster's is shorter. */
+/** Carries the backed-up cluster's retention time for committed offsets over, if this cluster's is shorter. */
 export function keepOffsets(
   image: ClusterImage,
   source: ClusterImage,
@@ -95,7 +98,7 @@ export function keepOffsets(
   if (!source.topicsByName.has(GROUPS_TOPIC) || !isLower(now.get(OFFSETS_LIMIT), before))
     return { source, warnings: [] };
   const lower = `this cluster's ${OFFSETS_LIMIT}=${now.get(OFFSETS_LIMIT)}`;
-  // A restore never replaces a value that was set in the running cluster.
+  // Only warn if the backup's offset retention is unknown, or this cluster has set its own.
   if (before === undefined || ofCluster(image).has(OFFSETS_LIMIT))
     return {
       source,
@@ -115,7 +118,7 @@ export function keepOffsets(
 const ofCluster = ({ brokerSettings }: ClusterImage): ReadonlyMap<string, string> =>
   brokerSettings.get(ALL_BROKERS) ?? new Map<string, string>();
 
-/** The default retention at the time of a backup. Backups by older versions lack values from config files. */
+/** Returns the default retention settings at the time of a backup. Old backups have only the dynamic settings. */
 export const limitsAt = ({ retentionLimits }: Head, source: ClusterImage): Limits =>
   new Map([...ofCluster(source), ...retentionLimits]);
 

@@ -18,7 +18,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
 
-/** The offsets of one partition that were read. */
+/** The result of checking one offset range of a partition in the object store for damage. */
 export type Scrubbed = CheckedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
 
 /** Checks all partitions' uploaded records for damage, ordered by topic id and partition, from `cursor` on. */
@@ -87,7 +87,7 @@ export function readPoint(
   return unlessLost(read());
 }
 
-/** Checks the newest records of each backup for damage: those that were uploaded only for the restore point. */
+/** Checks the tail of each partition's backup for damage: the records that background uploads had not covered. */
 export async function* scrubTails(
   { objects }: ArchiveDeps,
   backups: readonly PartitionBackup[],

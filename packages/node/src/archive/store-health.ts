@@ -24,18 +24,18 @@ import { pointerEdit } from './pointer-edits.ts';
 import { readPoint, scrubTails, scrubUploads } from './scrubbing.ts';
 import type { Scrubbed } from './scrubbing.ts';
 
-/** A cluster counts as dead once it has failed to write this many heartbeats to the object store. */
+/** A cluster writes regular heartbeats to the object store, and counts as dead after missing this many. */
 const MISSED_HEARTBEATS = 3;
 const ASK_MS = 5000;
-/** The least time between two heartbeat objects when one is written early, as after finding damage. */
+/** The cluster's status object in the object store is rewritten when the status changes, but at most this often. */
 const HEARTBEAT_PAUSE_MS = 1000;
-/** The scan's rate limit counts each read as at least this many bytes, because stores also bill per request. */
+/** When the scan for damage is rate-limited, each read counts as at least this size, as requests cost money too. */
 const BLOCK_BYTES_MIN = 256 * 1024;
 
 /** The most attempts to discard a damaged backup. An attempt fails if the leader commits an upload first. */
 const DROP_TRIES = 5;
 
-/** The known damage and the scan's progress in the cluster's current folder (`generation`) of the object store. */
+/** The progress and findings of the scan for damage in `generation`, the cluster's folder in the object store. */
 interface State {
   readonly generation: string;
   readonly damage: KnownDamage;
@@ -257,9 +257,9 @@ export class StoreHealth {
   }
 
   /**
-   * Keeps later restore points from reusing damaged objects, by making the leaders upload again:
-   * the whole log if it is not tiered, and otherwise its newest records. Returns the ranges to
-   * retry, because their leader committed an upload first.
+   * Makes leaders upload damaged partitions again, so that later backups do not reuse damaged
+   * objects: the whole log, or only its newest records if it is tiered. Returns the ranges for
+   * which this must be retried, because it conflicted with a concurrent upload.
    */
   async #dropBackups(generation: string, spans: readonly DamagedSpan[]): Promise<DamagedSpan[]> {
     const image = this.#deps.image();

@@ -1,4 +1,4 @@
-/** Names what keeps deleted records in the object store for longer than `erasure.deadline.ms`. */
+/** Lists the reasons why deleted records may stay in the object store for longer than `erasure.deadline.ms`. */
 import { relatedFolders } from '@relevo/archive/folders';
 import { uuid } from '@relevo/base/ids';
 import type { ArchiveDeps } from './archive-deps.ts';

@@ -1,7 +1,4 @@
-/**
- * Finds restore points in the object store, and decodes the cluster metadata and the transaction
- * state in them, whose formats only the server knows.
- */
+/** Finds restore points in the object store, and decodes the cluster metadata and transaction state in them. */
 import { readBackup } from '@relevo/archive/backups';
 import { isWhole } from '@relevo/archive/catalog';
 import type { Head } from '@relevo/archive/catalog';
@@ -26,8 +23,8 @@ export const notFound = (what: string): ApiError =>
   new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup list"`);
 
 /**
- * Finds a restore point of any cluster by its id. The id `latest` means the newest whole point that
- * another cluster has made.
+ * Finds a restore point in the object store by its id. The id `latest` selects the newest complete
+ * point, ignoring those that this cluster has made itself.
  */
 export async function findPoint(
   { catalog, image, objects }: ArchiveDeps,
@@ -39,8 +36,8 @@ export async function findPoint(
     throw notFound(`${objects.location} has no restore point "${printable(id.slice(0, 100))}"`);
   }
   const { heads, problems } = await catalog.list();
-  // Fail if any restore point is unreadable: it may be the latest, and an older one must not
-  // silently be used in its place.
+  // The caller wants the latest restore point. Fail if any point is unreadable, because that one
+  // might be the latest.
   if (problems.length > 0) throw unavailable(`${problems[0]}, or choose a point by its id`);
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
   const last = others.findLast(isWhole);
@@ -68,8 +65,8 @@ export async function* pointsWith(
     .filter((point) => id === LATEST || id === point.id)
     .reverse()
     .map(async (point) => {
-      // If the restore point's root object is lost, use its published copy. `verify` checks only
-      // that copy, and a point that passes `verify` must be restorable.
+      // A restore point's root object has a second copy in the object store's catalog. Fall back on
+      // that copy, because it is the only one that backup verification checks.
       const head = await catalog.headAt(point.head).catch(async (error: unknown) => {
         const copy = isLost(error) && (await catalog.published(archive.generation, point.id));
         if (copy) return copy;
@@ -90,8 +87,9 @@ export async function* pointsWith(
 }
 
 /**
- * Returns the ids that topics of this name have in pinned restore points (kept because a restore
- * uses them). Searches this cluster's own points, and the point that it was restored from.
+ * Returns the ids of topics with this name in pinned restore points, which are kept because
+ * restored topics refer to their objects. Searches this cluster's points, and the one it was
+ * restored from.
  */
 export async function pinnedTopicIds(
   { catalog, image, objects }: ArchiveDeps,
@@ -146,7 +144,7 @@ export const committingIn = ({ open }: TransactionTable): number[] =>
     .filter(({ state }) => state === 'PrepareCommit')
     .map(({ producerId }) => producerId);
 
-/** Passes the records of a coordinator's partition to `state`, without transaction markers. */
+/** Replays the backup of a coordinator's log into `state`, skipping transaction markers. */
 export async function replayBackup(
   { objects, codecs }: ArchiveDeps,
   backup: PartitionBackup,

@@ -1,4 +1,4 @@
-/** Reads a broker's `archive.*` settings, so that a temporary broker can use the same object store. */
+/** Reads only the `archive.*` settings of a broker, so that a test restore can use the same object store. */
 import { readFileSync } from 'node:fs';
 import { savedText } from '@relevo/base/saved-text';
 import { parseAllDocuments } from 'yaml';
@@ -7,8 +7,9 @@ import { resolveConfig, variableOf, type ConfigSources, type NodeConfig } from '
 import { secretFile, storeLocation, type PathContext } from './paths.ts';
 
 /**
- * Like `readConfig`, but takes only `archive.*` from the file and the environment. Their other
- * settings may be incomplete, or valid only on the broker's machine.
+ * Reads only the `archive.*` settings from a broker's configuration file and the environment. All
+ * other settings are ignored, because they may be incomplete, or valid only on the broker's
+ * machine.
  */
 export function readArchiveSettings(
   file: string | undefined,
@@ -39,7 +40,7 @@ const ofArchive = <Value>(all: Readonly<Record<string, Value>>): Record<string, 
 
 function settingsIn(file: string): Readonly<Record<string, unknown>> {
   const [document] = parseAllDocuments(savedText(readFileSync(file), { lenient: true }));
-  // This throws an error that explains the syntax without quoting a password.
+  // On invalid YAML, let `readConfig` throw: unlike the parser's error, its error hides passwords.
   if (document?.errors[0] !== undefined) readConfig(file, {});
   const settings: unknown = document?.toJS();
   return typeof settings === 'object' ? { ...settings } : {};

@@ -27,7 +27,7 @@ export const MQTT: ClientProtocol = {
   listenerKey: 'listener.mqtt',
   isOptIn: true,
   mistakes: mqttMistakes,
-  // Any broker serves any MQTT client, so no client needs the address of another broker.
+  // MQTT addresses are not advertised, because any broker can serve any MQTT client.
   registeredAddresses: () => [],
 };
 

@@ -20,8 +20,8 @@ export function followDefaults(
     ...overrides,
     at,
   });
-  // Caches the cluster defaults for each version of the dynamic broker settings. The controller
-  // needs more than the current defaults, because it decides on metadata that is not committed yet.
+  // Caches the cluster defaults for each version of the dynamic broker settings. Several versions
+  // can be in use at once, because the controller also works with uncommitted metadata.
   const byStored = new WeakMap<object, ClusterDefaults>();
   const at = (image: BrokerSettingsState): ClusterDefaults => {
     const defaults =

@@ -3,7 +3,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { undoPeriodMs } from '@relevo/controller/purge-policy';
 import type { ArchiveConfig } from './archive-config.ts';
 
-/** The lowest `erasure.deadline.ms`. Brokers do some cleanup only once a second, too seldom for a lower one. */
+/** The lowest allowed `erasure.deadline.ms`. Brokers do not clean up often enough to meet a shorter deadline. */
 const DEADLINE_MIN_MS = 40_000;
 
 /** Each of these settings is capped at `erasure.deadline.ms` divided by the number beside it. */
@@ -23,7 +23,7 @@ export function withErasureLimits<Config extends ArchiveConfig>(config: Config):
   return { ...config, ...Object.fromEntries(limited) };
 }
 
-/** How long deleted topics stay restorable: `deleted.topic.retention.ms`, capped to meet the erasure deadline. */
+/** How long deleted topics stay restorable: `deleted.topic.retention.ms`, capped to meet `erasure.deadline.ms`. */
 export const limitedUndoMs = (
   image: ClusterImage,
   config: ArchiveConfig & { readonly 'deleted.topic.retention.ms'?: number | undefined },

@@ -57,8 +57,9 @@ export type KafkaConfig = ValuesOf<typeof kafkaRows>;
 export const kafkaListenerName = (listener: string): string => `kafka:${listener}`;
 
 /**
- * Whether a listener advertises the host that the client dialed. It does if no address is configured for clients, and
- * the client came through a load balancer or the listener has a wildcard address.
+ * Whether a Kafka listener advertises the same host that the client connected to. It does if no
+ * advertised address is configured, and it is either bound to a wildcard address or reached through
+ * a load balancer.
  */
 export const usesDialedHost =
   (config: KafkaConfig & GrpcAddresses) =>

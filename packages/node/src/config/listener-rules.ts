@@ -32,8 +32,8 @@ export function clusterListeners(settings: ListenerSettings): readonly string[] 
 }
 
 /**
- * The listener behind this node's address in `controller.quorum.voters`; undefined if the node is
- * not a voter, or sits behind a proxy.
+ * Returns the name of the listener that matches this node's address in `controller.quorum.voters`.
+ * Undefined if the node is not a voter, or no listener matches, as behind a proxy.
  */
 function voterListener(settings: ListenerSettings): string | undefined {
   const id = settings['node.id'];

@@ -15,7 +15,7 @@ import type { AclMode, Mechanism, SecurityConfig } from './security-config.ts';
 export interface ListenerSecurity {
   readonly hasTls: boolean;
   readonly login: 'none' | 'sasl' | 'certificate';
-  /** Clients without a login are anonymous, and not refused. */
+  /** Whether clients that do not log in are accepted as anonymous, instead of being refused. */
   readonly isLoginOptional: boolean;
 }
 
@@ -56,7 +56,7 @@ export const clientListeners = (
     (key) => config[key].map((one) => ({ ...one, ...securityOf(config, one.listener), key })),
   );
 
-/** The listeners whose names promise security that they do not have, each as `listener.kafka SSL://host:port`. */
+/** Lists the listeners that have a name such as `SSL` or `SASL_SSL`, but use neither TLS nor authentication. */
 export const insecureListeners = (config: Settings): string[] =>
   clientListeners(config)
     .filter(

@@ -9,8 +9,8 @@ import type { SettingRows, ValuesOf } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
 /**
- * Limit for the unacknowledged deliveries of an MQTT session, which stores all their packet ids at
- * once.
+ * The highest configurable number of unacknowledged messages per MQTT session. It is limited
+ * because all their packet ids are stored together in the session's state.
  */
 export const IN_FLIGHT_MAX = 1_000;
 

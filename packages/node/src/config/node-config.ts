@@ -77,7 +77,7 @@ const OTHER_VARIABLES = new Set([
   'RELEVO_IMAGE',
   'RELEVO_PROFILE',
   'RELEVO_REWRITE',
-  // The login variables of the command-line tool, which also runs in a broker's container.
+  // The credentials for the `relevo` CLI, which may be set in a broker's container too.
   ...[
     'TLS',
     'CA',
@@ -98,7 +98,7 @@ export interface ConfigSources {
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** Settings from the command line, with the same keys as in the configuration file. */
   readonly flags?: Readonly<Record<string, string>>;
-  /** Names the file in errors. */
+  /** The name of the configuration file, for error messages. */
   readonly fileName?: string;
 }
 
@@ -152,8 +152,8 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
 function withDerived(settings: Settings, given: Readonly<Record<string, unknown>>): NodeConfig {
   return {
     ...settings,
-    // A user who sets `producer.id.expiration.ms` expects duplicate detection for that long, so
-    // producer state must not be evicted earlier.
+    // Producer state can normally be evicted before it expires. Prevent that if the user has set
+    // `producer.id.expiration.ms`, and so expects duplicates to be detected for that long.
     ...(given['producer.id.expiration.ms'] !== undefined && {
       'producer.id.min.age.ms': settings['producer.id.expiration.ms'],
     }),
@@ -203,8 +203,8 @@ function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<Node
   });
   return {
     ...longer('controller.quorum.election.timeout.ms', extraMs),
-    // The session timeout grows by three times the extra latency, because a broker waits only a
-    // third of that timeout for a controller's answer.
+    // A broker waits a third of the session timeout for a controller's answer. To lengthen that
+    // wait by the added network latency, the session timeout must grow by three times as much.
     ...longer('broker.session.timeout.ms', 3 * extraMs),
     ...longer('replica.lag.time.max.ms', 3 * extraMs),
     ...longer('controlled.shutdown.timeout.ms', 3 * extraMs),
@@ -212,8 +212,8 @@ function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<Node
 }
 
 /**
- * Returns the listener settings that `listener.any` overrides. If its value is invalid it overrides
- * none, so that the mistake is reported only once.
+ * Expands `listener.any`, one address for all protocols, into each protocol's listener setting.
+ * Returns nothing for an invalid address, so that the error is not repeated for every protocol.
  */
 function sharedAddress(
   given: Readonly<Record<string, unknown>>,
@@ -265,7 +265,7 @@ function unknownKey(key: string, known: Iterable<string>, where: string): string
   return `${key}: no such setting in ${where}${guess === undefined ? '' : ` (did you mean ${guess}?)`}`;
 }
 
-/** The rules across settings that are broken, one message each. */
+/** Returns an error message for each combination of settings that contradict each other. */
 export function contradictions(settings: Settings): string[] {
   const found: string[] = [];
   const ids = settings['controller.quorum.voters'].map((voter) => voter.id);

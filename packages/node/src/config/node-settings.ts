@@ -99,12 +99,9 @@ export interface StoredValue {
 
 export interface ResolvedSettings {
   readonly config: NodeConfig;
-  /**
-   * The values in the cluster's metadata, by setting name: first the one in use, then those that it
-   * overrides.
-   */
+  /** Each setting's dynamic values, highest priority first: this broker's value, then the cluster-wide value. */
   readonly stored: ReadonlyMap<string, readonly StoredValue[]>;
-  /** The reasons why values in the cluster's metadata are ignored, by setting name. */
+  /** For each dynamic setting that this node ignores as invalid, the reason why. */
   readonly ignored: ReadonlyMap<string, string>;
 }
 

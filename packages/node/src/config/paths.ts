@@ -88,7 +88,7 @@ function realPath(path: string): string {
 const located = (path: string, { file }: PathContext): string =>
   file === undefined ? path : resolve(dirname(file), path);
 
-/** Expands `~`, `$NAME`, `${NAME}` and `%NAME%`, or throws a ConfigError. `name`: the setting. */
+/** Expands `~`, `$VAR`, `${VAR}` and `%VAR%` in a path, or throws a ConfigError about the setting `name`. */
 function expandedPath(name: string, path: string, environment: PathContext['environment']): string {
   const refusal = (why: string): ConfigError => new ConfigError(`${name} (${path}): ${why}`);
   if (path.includes('\uFFFD')) throw refusal('it is not UTF-8 text; save the file as UTF-8');

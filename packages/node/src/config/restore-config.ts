@@ -1,4 +1,4 @@
-/** The setting with which a new cluster waits to be restored. */
+/** Defines the setting that makes a new cluster refuse clients until it has been restored from a backup. */
 import { boolean } from './setting-types.ts';
 import type { SettingRows } from './setting-types.ts';
 

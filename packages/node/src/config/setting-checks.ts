@@ -47,8 +47,8 @@ const RULES: Rules = {
 };
 
 /**
- * Further checks of dynamic settings. They do not apply to changes over the Kafka protocol, because
- * Kafka accepts these values.
+ * Limits on dynamic settings that are stricter than Kafka's. For compatibility, they do not apply
+ * to changes made through the Kafka protocol.
  */
 const OWN_RULES: Rules = {
   'max.connections': lockout,
@@ -64,7 +64,7 @@ export const KAFKA_NO_LIMIT = '9223372036854775807';
 
 export type SettingsChange = Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset'>;
 
-/** Checks each setting on its own. Returns the change with the values as they are stored. */
+/** Validates each setting in a change of broker settings. Returns the change with its values normalized. */
 export function checkedChange(
   { brokerId, set, unset }: SettingsChange,
   image: ClusterImage,
@@ -102,8 +102,8 @@ export function checkTogether(
   before: BrokerSettingsState,
   after: BrokerSettingsState,
 ): void {
-  // Refuse a change that makes the security settings inconsistent. `settingsAt` does not check
-  // this, because it ignores inconsistent values, and a node could then end up enforcing no ACLs.
+  // Refuse a change that makes the security settings contradict each other. Other contradictory
+  // settings are ignored by each node, but ignoring security settings could turn off the ACLs.
   const [was, is] = [before, after].map(
     (state) => securityMistakes(settingsAt(configured, state, ALL_BROKERS).config)[0],
   );

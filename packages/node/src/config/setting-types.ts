@@ -15,11 +15,11 @@ export type SettingRows = Readonly<Record<string, SettingRow>>;
 interface SettingRow {
   /** The setting's type, check and default. */
   readonly schema: z.ZodType;
-  /** What the setting means, in Markdown, for the manual and for clients that ask. */
+  /** The setting's description, in Markdown. It is shown in the docs, and to clients that describe settings. */
   readonly text: string;
   /** The default in words, if the value alone would mislead or depends on other settings. */
   readonly defaultText?: string;
-  /** For a setting without a default: what the error advises to set it to. */
+  /** Advice on what value to choose, for the error message when this required setting is missing. */
   readonly ifMissing?: string;
   /** Where the setting can be changed while brokers run. Without a scope, it needs a restart. */
   readonly scope?: Scope;
@@ -84,7 +84,7 @@ export const boolean: z.ZodType<boolean> = z.preprocess(
   z.boolean({ error: 'must be true or false' }),
 );
 
-/** Returns each row's schema. Settings whose names have a unit also take `7d` or `1GiB`. */
+/** Returns the schema of each setting. Durations and sizes also accept units, as in `7d` or `1GiB`. */
 export function schemasOf<Rows extends SettingRows>(rows: Rows): Schemas<Rows> {
   const entries = Object.entries(rows).map(([name, { schema }]) => {
     const unit = unitOfSetting(name);

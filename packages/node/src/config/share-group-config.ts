@@ -53,7 +53,7 @@ export const shareGroupRows = {
 
 export type ShareGroupConfig = ValuesOf<typeof shareGroupRows>;
 
-/** Returns the settings of a share group that overrides none, to be passed to `shareSettingsOf`. */
+/** Returns the default settings of share groups, according to the broker's configuration. */
 export const shareDefaultsOf = (config: ShareGroupConfig): ShareSettings => ({
   ...SHARE_DEFAULTS,
   recordLockDurationMs: config['group.share.record.lock.duration.ms'],

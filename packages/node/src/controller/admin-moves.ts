@@ -27,8 +27,8 @@ export interface MoveRoutesDeps {
   readonly execute: ControllerService['execute'];
   readonly balancer: BalancerCalls;
   /**
-   * Resolves when a majority has confirmed, since the call, that this node is the active
-   * controller. Rejects with NOT_CONTROLLER.
+   * Asks a majority of the voters to confirm that this node is still the active controller. Rejects
+   * with NOT_CONTROLLER if it is not.
    */
   readonly confirmed: () => Promise<void>;
   readonly image: () => ClusterImage;

@@ -48,21 +48,19 @@ const ROUND_GAP_MS = 500;
  * handle all reassignments that finish at about the same time.
  */
 const NEXT_ROUND_MS = 20;
-/**
- * If no broker has come or gone for this long, the cluster is taken to have finished starting or
- * restarting.
- */
+/** The balancer regards the cluster as stable once no broker has started or stopped for this long. */
 const SETTLED_MS = 5000;
 /**
- * How long the balancer waits after replicas have changed, before it plans again or removes an
- * empty broker. By then the brokers have reported the new sizes, and clients know the leaders.
+ * How long the balancer waits after reassignments before it plans again or unregisters an emptied
+ * broker. This gives brokers time to report their new sizes, and clients time to find the new
+ * leaders.
  */
 const QUIET_MS = 2000;
 /** How often the balance is checked without a metadata change, since partitions grow without causing one. */
 const REVIEW_MS = 30_000;
 /** Planning visits every replica, so the delay before replanning grows with their number: 30 s for 300,000. */
 const QUIET_MS_PER_REPLICA = 0.1;
-/** The planner lets timers and messages run after this many steps: about a millisecond. */
+/** Planning yields to the event loop after visiting this many replicas and brokers, which takes about 1 ms. */
 const SLICE_STEPS = 5000;
 
 export interface BalancerDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
@@ -95,14 +93,14 @@ export class Balancer {
   readonly #deps: BalancerDeps;
   readonly #presence: Presence;
   /**
-   * The mode and the state of the brokers that the last plan assumed, as JSON. If they change, the
-   * plan is dropped.
+   * The `balancer.mode` and the brokers' states when the current plan was made, as JSON. The plan
+   * is discarded if they change.
    */
   #premises = '';
   #planAtMs = 0;
   /** A fingerprint of the metadata and disk usage when a rebalance was last found to be unnecessary. */
   #reviewed = '';
-  /** Counts the changes of the metadata that can alter a plan. */
+  /** Counts the metadata changes that affect balancing, so that planning can be skipped if there were none. */
   #changes = 0;
   #obstacles: readonly Obstacle[] = [];
   /** The last line that was logged about each subject, so that it is not repeated. */
@@ -161,8 +159,8 @@ export class Balancer {
   }
 
   /**
-   * Whether planning can start: all live brokers have reported their load, or the missing reports
-   * are no longer expected soon.
+   * Whether the balancer can start planning: all live brokers have reported their disk usage, or
+   * they have had enough time to do so.
    */
   hasReports(): boolean {
     const image = this.#deps.image();
@@ -193,8 +191,8 @@ export class Balancer {
   }
 
   /**
-   * Returns the running rebalance's rate limit if it applies to reassignments started for `reason`.
-   * Reassignments that would also run without a rebalance, as for a decommission, have no limit.
+   * Returns the rate limit for a reassignment that the balancer starts for `reason`. Decommissions,
+   * and the automatic replacement of a lost broker's replicas, are not limited.
    */
   limitFor(reason: MoveReason): MoveLimit | undefined {
     if (reason === 'decommission' || (reason === 'lost-broker' && this.mode === 'auto')) return;
@@ -356,8 +354,8 @@ export class Balancer {
       if (emptyMs >= QUIET_MS) await execute({ kind: 'retireBroker', brokerId });
       return;
     }
-    // A live broker stays a controller voter until it has no replicas left. A fenced voter is
-    // replaced at once, because the quorum tolerates one failure fewer while it has a dead member.
+    // A broker that is being decommissioned stays a quorum voter until it has no replicas left. If
+    // it is fenced, replace it as a voter at once, because a dead voter lowers the fault tolerance.
     if (!isEmpty && brokers.get(brokerId)?.fenced !== true) return;
     if (votes.problemWithHandOver(brokerId, decommissioning) !== undefined) return;
     const isWanted = (): boolean => this.#deps.image().decommissioning.has(brokerId);
@@ -392,13 +390,13 @@ export class Balancer {
     return !isSame && text !== '';
   }
 
-  /** Logs an error of the balancer. The next round tries again, here or on the next controller. */
+  /** Logs an error that has ended a run of the balancer. The next run will try again. */
   #interrupted(error: unknown): void {
     const { logger } = this.#deps;
     if (error instanceof ApiError || isNotController(error))
       logger.debug('the balancer was interrupted', { error: messageOf(error) });
-    // Even an unexpected error is only logged: the cluster serves without a balancer, and a crash
-    // would repeat on each next controller.
+    // Only log an unexpected error. The cluster works without the balancer, while throwing would
+    // crash this controller, and then each controller that takes over.
     else logger.error('the balancer has failed', { error });
   }
 }

@@ -70,7 +70,7 @@ import { MetadataStreams } from './metadata-streams.ts';
 import { Proposals } from './proposals.ts';
 import { SessionStreams } from './session-streams.ts';
 
-/** The leader of the quorum, as this node sees it. */
+/** This node's view of who leads the controller quorum, and in which Raft term. */
 export interface Leadership {
   readonly isLeader: boolean;
   readonly term: Term;
@@ -90,15 +90,14 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   /** Detects slow brokers from their heartbeats, and moves leadership away from them. Default: no detection. */
   readonly degradations?: Degradations;
   /**
-   * Proposes an entry to the quorum. Resolves when it is committed and `onCommitted` has been
-   * called with it. Rejects if the outcome cannot be known any more, together with all later
-   * proposals.
+   * Appends an entry to the Raft log, and resolves once it is committed and applied. If its outcome
+   * becomes unknown, as after a loss of leadership, this and all later pending appends reject.
    */
   readonly propose: (data: Uint8Array) => Promise<LogIndex>;
   /**
-   * Resolves when a majority of the quorum has confirmed, since the call, that this node is the
-   * leader. Rejects with an ApiError. With `awaitsHeartbeat`, the call causes no messages of its
-   * own, and may take a heartbeat interval of the quorum longer.
+   * Asks a majority of the voters to confirm that this node is still the Raft leader, or rejects
+   * with an ApiError. With `awaitsHeartbeat`, it waits for the next regular Raft heartbeat instead
+   * of sending extra messages.
    */
   readonly confirm: (awaitsHeartbeat?: boolean) => Promise<void>;
   /** Returns the members of the quorum, as the same object until they change. */
@@ -130,7 +129,7 @@ export interface ControllerServiceOptions {
 /** Work that only the active controller does. */
 export interface Duty {
   takeOver(): void;
-  /** Called with each committed change, between `takeOver` and `stop`. */
+  /** Called with each committed metadata change while this node is the active controller. */
   observe(delta: MetadataDelta): void;
   stop(): void;
 }
@@ -293,8 +292,8 @@ export class ControllerService {
   }
 
   /**
-   * Resolves when a majority has confirmed, since the call, that this node is the active
-   * controller: what it had committed by then may be reported. Rejects with NOT_CONTROLLER.
+   * Asks a majority of the voters to confirm that this node is still the active controller, which
+   * proves that its metadata is not stale. Rejects with NOT_CONTROLLER.
    */
   async confirmed(): Promise<void> {
     await this.#ready();
@@ -421,7 +420,7 @@ export class ControllerService {
     this.#deps.degradations?.takeOver(image);
   }
 
-  /** Resolves when this node is active; rejects if it is not becoming active. */
+  /** Waits until this node has finished becoming the active controller. Rejects at once on a standby. */
   async #ready(): Promise<void> {
     if (this.#state.name === 'active') return;
     if (this.#state.name === 'standby') throw this.#refusal();

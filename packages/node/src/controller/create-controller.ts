@@ -106,7 +106,7 @@ export function createController(
         controller: () => publisher.controller(),
         applyCommitted: (entries) => controller.onCommitted(entries),
         restoreImage: (image) => controller.restoreImage(image),
-        // Nothing to do: this node is in the quorum, so Raft tells it who the active controller is.
+        // Ignore the reported active controller: as a quorum member, this node learns it from Raft.
         setController: () => undefined,
       },
     },
@@ -195,7 +195,7 @@ export function createController(
   };
 }
 
-/** The members of the quorum, its leader, and the configured voters that were not removed. */
+/** Returns the addresses of all known controllers, from Raft's membership and from `controller.quorum.voters`. */
 function controllersOf(quorum: RaftDriver, configured: readonly Voter[]): Map<BrokerId, string> {
   const { configuration, leaderId, leaderAddress } = quorum.status();
   const removed: readonly number[] = intentsOf(configuration).removed;
@@ -225,10 +225,7 @@ export const controllerComponent = ({
   },
 });
 
-/**
- * How long a stopping node waits to hand over leadership of the quorum. That works within a round
- * trip, or not at all.
- */
+/** How long a stopping node waits to transfer Raft leadership. A successful transfer takes one round trip. */
 const TRANSFER_LIMIT_MS = 1000;
 
 /** Hands over leadership of the quorum before any other part of the node stops. */

@@ -62,7 +62,8 @@ export class Degradations {
 
   takeOver(image: ClusterImage): void {
     this.#slow.takeOver(image, this.#deps.clock.monotonicMs());
-    // Log the degraded brokers. The previous controller may have resigned before it could log them.
+    // Log which brokers are marked as slow, in case the previous controller resigned before doing
+    // so.
     for (const broker of degradedBrokers(image)) {
       const facts = { broker: broker.id, reason: describeDegradation(broker) };
       this.#deps.logger.info('a broker is still degraded', facts);
@@ -73,7 +74,7 @@ export class Degradations {
     this.#slow.observe(delta, this.#deps.clock.monotonicMs(), stretched(this.#deps, 1) > 1);
   }
 
-  /** Records this node's latency to the active controller, as a baseline for when this node becomes active. */
+  /** Records a round trip to the active controller, so that this node knows the normal latency if it takes over. */
   noteOwnRoundTrip(roundTripMs: number): void {
     const { publisher, clock } = this.#deps;
     const active = publisher.controller();

@@ -1,6 +1,6 @@
 /**
- * Reports what the active controller has done, as log lines for operators and as metrics. A few
- * changes of one kind in a delta get a line each; if there are more, one line summarizes them.
+ * Logs the active controller's changes, such as leader elections, and counts them in metrics. If
+ * many partitions change in the same way at once, a single log line summarizes them.
  */
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
@@ -15,7 +15,7 @@ import { replicaWarnings } from '@relevo/controller/replica-limits';
 import { absenceLevel } from '@relevo/base/absence-level';
 import { labelOf, lastRestoreOf } from '@relevo/controller/topic-image';
 
-/** At most this many changes of one kind get lines of their own. */
+/** If more partitions than this change in the same way at once, one summary is logged instead of a line for each. */
 const LINES_MAX = 3;
 /** The warning about too many replicas is repeated at most this often. */
 const WARNING_GAP_MS = 60_000;
@@ -27,7 +27,7 @@ export class EventLog {
   #warnedMs = -Infinity;
   readonly #elections: Counter;
   readonly #fencings: Counter;
-  /** Why a broker is being fenced; logged when that is committed. */
+  /** The reason for each pending fencing of a broker, kept so that it can be logged once the fencing is committed. */
   readonly #reasons = new Map<BrokerId, { readonly epoch: BrokerEpoch; readonly reason: string }>();
 
   constructor(deps: { readonly logger: Logger; readonly metrics: Metrics; readonly clock: Clock }) {
@@ -79,8 +79,8 @@ export class EventLog {
       ({ before, after }) =>
         after.replicas.filter((id) => before?.isr.includes(id)).length > size(after),
     );
-    // Warn only if a serving broker has left an in-sync set. One that is gone or degraded has a
-    // log line of its own.
+    // Log a shrunken ISR as a warning only if the removed broker seems healthy. A broker that is
+    // down or marked as slow has already been logged.
     const isLagging = shrunk.some((change) => differing(change).some((id) => serves(image, id)));
     this.#isr(isLagging ? 'warn' : 'info', 'in-sync set shrunk', shrunk);
     this.#isr(
@@ -248,7 +248,7 @@ function serves(image: ClusterImage, id: BrokerId): boolean {
   return broker !== undefined && !broker.fenced && !broker.shuttingDown && !broker.degradation;
 }
 
-/** `2: 850, 3: 850`: how often each broker occurs. */
+/** Counts the changed partitions per broker, for a log line. For brokers 2 and 3, it might return `2: 40, 3: 85`. */
 function tally(
   changes: readonly PartitionDelta[],
   brokersOf: (change: PartitionDelta) => readonly BrokerId[],

@@ -24,7 +24,7 @@ export interface FeatureUpgradesDeps extends DistanceDeps {
   readonly logger: Logger;
   readonly transport: Transport;
   readonly proposals: Proposals;
-  /** The committed image. */
+  /** Returns the cluster metadata, with committed changes only. */
   readonly image: () => ClusterImage;
   /** host:port of the other controllers. */
   readonly otherControllers: () => ReadonlyMap<BrokerId, string>;
@@ -44,7 +44,7 @@ export class FeatureUpgrades {
    * Rises when this controller steps down, so that late answers from an earlier term are ignored.
    */
   #generation = 0;
-  /** Why a higher level could not be finalized at the last attempt. */
+  /** Why the last attempt to raise the cluster's feature levels failed, such as a node that did not answer. */
   #waitingFor = '';
 
   constructor(deps: FeatureUpgradesDeps, options: FeatureUpgradesOptions) {
@@ -102,7 +102,7 @@ export class FeatureUpgrades {
       const { changed } = await proposals.execute({ kind: 'finalizeFeatures', levels, brokers });
       if (changed) logger.info('finalized feature levels', Object.fromEntries(levels));
     } catch (error) {
-      // This only fails if leadership is lost; then the next controller continues.
+      // This node is no longer the active controller. Its successor will raise the feature levels.
       logger.debug('finalizing feature levels was interrupted', { error: messageOf(error) });
     }
     if (generation === this.#generation) this.#schedule();

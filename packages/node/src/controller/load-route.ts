@@ -8,7 +8,7 @@ import { checkSpeaksFor } from '@relevo/base/node-caller';
 import { notController } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
-/** Accepts the brokers' load reports while this node is the active controller. */
+/** The RPC route on which the active controller receives the brokers' reports of disk usage and replica sizes. */
 export const loadRoute = (
   load: LoadReports,
   controller: ControllerService,

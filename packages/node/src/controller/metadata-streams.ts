@@ -17,7 +17,7 @@ import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/fea
 import type { ClusterImage } from '@relevo/controller/image';
 import { sizeOf } from '@relevo/controller/parts/schemas';
 
-/** The interval at which idle followers get an empty message, as a sign of life. */
+/** How often a broker that streams the metadata log gets an empty keep-alive message if nothing has changed. */
 const PART_INTERVAL_MS = 250;
 const WINDOW_ENTRIES_MAX = 10_000;
 const WINDOW_BYTES_MAX = 8 * 1024 * 1024;
@@ -30,14 +30,14 @@ type Content = Pick<Partial<MetadataLogPart>, 'snapshot' | 'snapshotRecords' | '
 
 interface Follower {
   readonly stream: MessageStream<MetadataLogPart>;
-  /** The last index that was sent. */
+  /** The index of the last metadata log entry that was sent to this broker. */
   sentIndex: LogIndex;
   /** The remaining messages of a metadata snapshot that is being sent to this follower. */
   unsent?: Content[];
   /** The send buffer is full. */
   full: boolean;
   sentSinceTick: boolean;
-  /** The members of the quorum that were last sent. */
+  /** The list of quorum members that was last sent to this broker, so that it is resent only after a change. */
   members?: QuorumMembers;
 }
 
@@ -62,9 +62,7 @@ export class MetadataStreams {
     this.#deps = deps;
   }
 
-  /**
-   * Sends newly committed entries to the followers. Call it after the publisher has applied them.
-   */
+  /** Sends newly committed metadata log entries to the subscribed brokers. They must already be applied locally. */
   committed(entries: readonly CommittedEntry[]): void {
     for (const entry of entries) {
       this.#window.push(entry);
@@ -76,10 +74,7 @@ export class MetadataStreams {
     for (const follower of this.#followers) if (!follower.full) this.#advance(follower);
   }
 
-  /**
-   * Drops the recent entries, so that followers get a snapshot. Call it after the publisher has
-   * restored one.
-   */
+  /** Call this after installing a metadata snapshot. Drops the cached log entries, so that brokers get a snapshot. */
   restored(): void {
     this.#window = [];
     this.#windowBytes = 0;
@@ -208,8 +203,8 @@ export class MetadataStreams {
 }
 
 /**
- * Splits the snapshot of an image into messages of limited size. Nodes from before the schema
- * registry cannot read a split snapshot, so it stays one message while the cluster may have any.
+ * Splits a metadata snapshot into messages of limited size. Below the feature level
+ * `SCHEMAS_LEVEL`, it stays one message, because older nodes cannot reassemble it.
  */
 function piecesOf(image: ClusterImage): Content[] {
   const snapshot = snapshotOf(image);

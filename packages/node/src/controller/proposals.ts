@@ -38,11 +38,11 @@ import type { MetadataRecord } from '@relevo/controller/records';
 import { replay } from '@relevo/controller/replay';
 import { encodeRecords } from '../metadata/record-codec.ts';
 
-/** Entries above this size are split, if the decisions in them allow it. */
+/** The maximum size of a metadata log entry. Only a change that must be atomic can exceed it. */
 export const ENTRY_BYTES_MAX: number = 1024 * 1024;
 /**
- * The most batches of decisions that are being committed at a time. Later decisions collect for the
- * next batch.
+ * The most batches of metadata changes that Raft is replicating at a time. Further changes are
+ * collected for the next batch.
  */
 const IN_FLIGHT_MAX = 2;
 /** The metadata records of a non-atomic change are encoded this many at a time, and then packed into entries. */
@@ -54,9 +54,9 @@ export interface ProposalsDeps {
   /** Resolves when the entry is committed and applied to the committed image of this node. */
   readonly propose: (data: Uint8Array) => Promise<LogIndex>;
   /**
-   * Resolves when a majority has confirmed, since the call, that this node leads the quorum.
-   * Rejects with an ApiError. With `awaitsHeartbeat`, the call causes no messages of its own, and
-   * may take a heartbeat interval of the quorum longer.
+   * Asks a majority of the voters to confirm that this node is still the Raft leader, or rejects
+   * with an ApiError. With `awaitsHeartbeat`, it waits for the next regular Raft heartbeat instead
+   * of sending extra messages.
    */
   readonly confirm: (awaitsHeartbeat?: boolean) => Promise<void>;
   readonly committed: () => ClusterImage;
@@ -69,7 +69,7 @@ interface Waiter {
   readonly reject: (error: ApiError) => void;
 }
 
-/** The records of one decision. */
+/** The metadata records that one controller command has produced. */
 interface Unit {
   readonly records: readonly MetadataRecord[];
   readonly atomic: boolean;
@@ -110,9 +110,7 @@ export class Proposals {
     return this.#speculative;
   }
 
-  /**
-   * Starts making decisions, based on the committed image of a node that has just become leader.
-   */
+  /** Starts accepting controller commands, once this node is the Raft leader. `image` is the committed metadata. */
   begin(image: ClusterImage): void {
     assert(!this.active, 'an active controller does not begin again');
     this.#generation++;
@@ -176,7 +174,7 @@ export class Proposals {
     return next.value.response;
   }
 
-  /** Applies records to the speculative image at once, and resolves when they are committed. */
+  /** Queues records for the metadata log, and resolves when they are committed. Later commands see them at once. */
   #add({ records, atomic, splits = [] }: Omit<Decision<unknown>, 'response'>): Promise<void> {
     const image = this.speculative();
     const at = { index: logIndex(image.index + 1), term: image.term };
@@ -198,10 +196,9 @@ export class Proposals {
   }
 
   /**
-   * Resolves when a majority has confirmed that this node was the leader after the call (invariant
-   * K3). Rejects with NOT_CONTROLLER, or with the reason why the quorum cannot confirm it. Calls of
-   * the same event-loop turn share one round of messages; those with `awaitsHeartbeat` wait for the
-   * next regular heartbeats of the quorum.
+   * Asks a majority of the voters to confirm that this node is still the Raft leader (invariant
+   * K3), or rejects with an ApiError. Calls in the same event-loop turn share one round of
+   * messages. With `awaitsHeartbeat`, it waits for the next regular Raft heartbeat instead.
    */
   async confirmed(awaitsHeartbeat = false): Promise<void> {
     const generation = this.#generation;
@@ -221,9 +218,9 @@ export class Proposals {
    * this call, that this node is still the active controller.
    */
   async #settled(): Promise<void> {
-    // If decisions are waiting to be proposed, their commit also proves that this node still leads.
-    // An entry that is already in flight does not: a majority may have acknowledged it before the
-    // request arrived.
+    // If a log entry is about to be sent, just wait for its commit, which proves that this node
+    // still leads. An entry that was already sent proves nothing, because the voters may have
+    // acknowledged it before this call.
     if (this.#open.units.length > 0) return this.#join(this.#open);
     const last = [...this.#inFlight].at(-1);
     await Promise.all([last === undefined ? undefined : this.#join(last), this.confirmed()]);
@@ -320,7 +317,7 @@ function entriesOf(units: readonly Unit[]): Uint8Array[] {
   return entries.map(concatBytes);
 }
 
-/** Encodes `count` records at a time, or one at a time where that many are too large for an entry. */
+/** Encodes records in groups of `count`. A group that is too large for one log entry is encoded record by record. */
 function* partsOf(records: readonly MetadataRecord[], count: number): Iterable<Uint8Array> {
   for (let from = 0; from < records.length; from += count) {
     const some = records.slice(from, from + count);

@@ -2,7 +2,7 @@ import type { Member } from '@relevo/raft/configuration';
 import type { QuorumView, VoterDescription } from '../metadata/cluster-description.ts';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 
-/** The quorum as `DescribeCluster` shows it; -1: unknown, or this node is not a controller. */
+/** Describes the controller quorum for `DescribeCluster`. The result is empty if this node is not a controller. */
 export function quorumView(quorum: RaftDriver | undefined): QuorumView {
   const status = quorum?.status();
   if (status === undefined)

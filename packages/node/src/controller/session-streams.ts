@@ -65,8 +65,8 @@ export const SILENT_PART = 3;
  */
 const TAKING_STOCK_PART = 2;
 /**
- * The least number of checks for expired sessions per session timeout. The time between two checks
- * must be well below half the timeout.
+ * How many times per session timeout the controller checks for expired broker sessions. It must be
+ * well above 2, because a gap of half the timeout is taken for a pause of the controller's process.
  */
 const TICKS_PER_SESSION = 6;
 /**
@@ -82,12 +82,12 @@ export interface SessionStreamsDeps extends DistanceDeps, LocalHealthDeps {
   readonly logger: Logger;
   readonly proposals: Proposals;
   readonly events: EventLog;
-  /** The committed image. */
+  /** Returns the cluster metadata, with committed changes only. */
   readonly image: () => ClusterImage;
 }
 
 export interface SessionStreamsOptions {
-  /** The id of this node, which is not probed. */
+  /** The controller's own node id. The broker with this id needs no test connection to see whether it is alive. */
   readonly nodeId: BrokerId;
   readonly sessionTimeoutMs: number;
 }
@@ -97,11 +97,11 @@ interface Connection {
   brokerId: BrokerId;
   brokerEpoch: BrokerEpoch;
   lastSequence: number;
-  /** When the heartbeat `lastSequence` arrived. */
+  /** When the broker's latest heartbeat arrived. */
   lastReceivedMs: number;
   /**
-   * The sequence number of the last heartbeat that extends the broker's lease: it renewed the
-   * session, and a majority has since confirmed that this controller leads.
+   * The sequence number of the last heartbeat that has renewed the broker's session. It is set only
+   * after a majority of the voters has confirmed that this controller is still active.
    */
   lastCounted: number;
   /**
@@ -143,13 +143,14 @@ export class SessionStreams {
   readonly #sessions: BrokerSessions;
   readonly #connections = new Map<BrokerId, Connection>();
   /**
-   * Heartbeat streams of unknown or stale brokers. They are refused once a majority has confirmed
-   * that this controller still leads.
+   * Heartbeat streams with an unknown broker id or a stale epoch. Before refusing them, the
+   * controller confirms that it is still active, since otherwise its own metadata could be
+   * outdated.
    */
   readonly #refusing = new Set<MessageStream<HeartbeatReply>>();
   #timer: TimerHandle | undefined;
   #active = false;
-  /** The brokers that a new controller still waits for; undefined: it has heard from all. */
+  /** Set only while a newly elected controller is still finding out which brokers are alive. */
   #stock: Stock | undefined;
 
   constructor(deps: SessionStreamsDeps, options: SessionStreamsOptions) {
@@ -237,7 +238,7 @@ export class SessionStreams {
     return this.#sessions.isGone(known.id, sameAddress, this.#deps.clock.monotonicMs());
   }
 
-  /** Handles one stream; its first heartbeat identifies the broker. Call it only while active. */
+  /** Handles a broker's new heartbeat stream. Call it only on the active controller. */
   open(stream: MessageStream<HeartbeatReply>): StreamEvents<BrokerHeartbeat> {
     let connection: Connection | undefined;
     return {
@@ -356,10 +357,9 @@ export class SessionStreams {
       else this.#stock.mayServe.add(broker.id);
     }
     this.#release();
-    // A heartbeat that renews the session is normally answered only after the quorum has confirmed
-    // that this controller leads. If an earlier confirmation is still pending, reply now as well:
-    // without a recent reply to acknowledge, the broker's next heartbeats would not renew its
-    // session.
+    // The reply to a heartbeat normally waits until the quorum has confirmed that this controller
+    // is still active. If those confirmations are piling up, send an early reply too. A broker
+    // needs recent replies, because a heartbeat renews its session only if it acknowledges one.
     if (!counts || connection.unconfirmed > 1) this.#reply(connection);
   }
 
@@ -396,9 +396,9 @@ export class SessionStreams {
       this.#reply(connection);
     };
     connection.unconfirmed++;
-    // Before it replies, the controller confirms with the quorum that it is still active. For an
-    // unfenced broker, that can wait for the next regular Raft heartbeat. A fenced broker cannot
-    // serve without the reply, so it does not wait for that heartbeat.
+    // Before replying, confirm with the quorum that this controller is still active. To save
+    // messages, that normally rides on the next Raft heartbeat. For a fenced broker it is done at
+    // once, because that broker cannot serve clients until it has the reply.
     const awaitsHeartbeat = this.#deps.image().brokers.get(connection.brokerId)?.fenced === false;
     this.#deps.proposals.confirmed(awaitsHeartbeat).then(counted, settled);
   }
@@ -433,8 +433,8 @@ export class SessionStreams {
           const code = this.#refusalOf(connection, epoch);
           if (code !== undefined) this.#refuse(connection, code);
         },
-        // Leadership could not be confirmed. The broker's stream ends when this controller steps
-        // down.
+        // This node may no longer be the active controller. Do nothing: if it steps down, it closes
+        // all heartbeat streams anyway.
         () => undefined,
       )
       .finally(() => this.#refusing.delete(stream));
@@ -509,9 +509,9 @@ export class SessionStreams {
   }
 
   /**
-   * Fences brokers in one decision, and skips those that have another epoch by now. A broker that
-   * is already fenced is included: it has registered and then gone silent, and must leave the
-   * in-sync sets so that leaders do not wait for it.
+   * Fences brokers with a single command, except those that have registered again meanwhile. Even
+   * an already fenced broker is included: if it died right after restarting, it may still be in
+   * ISRs, and must be removed so that leaders do not wait for it.
    */
   #fence(gone: readonly Gone[]): void {
     const { proposals, events } = this.#deps;
@@ -542,7 +542,7 @@ export class SessionStreams {
     this.#run(proposals.execute({ kind: 'shutDownBroker', brokerId: id, brokerEpoch: epoch }));
   }
 
-  /** Tells each broker that wants to shut down that it may, once its leaderships have moved. */
+  /** Tells each broker in a controlled shutdown that it may exit, if its partitions have new leaders by now. */
   #release(): void {
     for (const connection of this.#connections.values()) {
       if (!connection.wantsShutdown || connection.released) continue;
@@ -561,8 +561,8 @@ export class SessionStreams {
       connection.movedAt = undefined;
       return false;
     }
-    // Wait until all serving brokers have applied the leader changes, or clients would find no
-    // leader.
+    // The stopping broker may exit only after all other unfenced brokers know the new leaders.
+    // Otherwise they would still direct clients to it.
     const movedAt = (connection.movedAt ??= image.index);
     for (const other of image.brokers.values()) {
       if (other.id === broker.id || other.fenced) continue;
@@ -594,10 +594,7 @@ export class SessionStreams {
     );
   }
 
-  /**
-   * Lets a decision commit in the background, and logs unexpected errors. Its result shows in the
-   * metadata, or the next controller handles it.
-   */
+  /** Logs the failure of a controller command that nobody awaits, unless this node has merely lost its leadership. */
   #run(decision: Promise<unknown>): void {
     decision.catch((error: unknown) => {
       if (isNotController(error)) return;

@@ -88,8 +88,8 @@ export class TopicDeletions {
   }
 
   /**
-   * Throws if topic deletion is disabled. Returns `hideAtMs` if deleted topics are kept so that
-   * they can be restored.
+   * Throws if topic deletion is disabled. Returns the current time as `hideAtMs` if the topic
+   * should stay restorable, and an empty object if it should be deleted permanently.
    */
   beforeDeleting(): { readonly hideAtMs?: number } {
     checkDeletionEnabled(this.#deps.settings.current);
@@ -156,8 +156,8 @@ export class TopicDeletions {
         cause,
       });
     }
-    // Throw if any purge failed, so that the list of topics to purge is recomputed before more are
-    // purged.
+    // Throw if any purge has failed. That stops further purges, because the list of topics that are
+    // due may be outdated.
     await Promise.all(purges);
   }
 

@@ -95,10 +95,10 @@ export class VoterChanges {
   }
 
   /**
-   * Removes a voter from the quorum. If the node is running, it continues as an observer. `id` may
-   * also name a Raft learner that is down, or a decommissioned voter, which then gets no
-   * replacement. Rejects with VOTER_NOT_FOUND or INVALID_REQUEST. If `id` is the Raft leader, it
-   * hands over its leadership and rejects with NOT_CONTROLLER.
+   * Removes a voter from the quorum; if it is running, it becomes an observer. It can also remove
+   * an observer that is down, or cancel the replacement of a decommissioned voter. Rejects with
+   * VOTER_NOT_FOUND or INVALID_REQUEST. If `id` is the Raft leader, this transfers the leadership
+   * and rejects with NOT_CONTROLLER, so that the caller retries at the new leader.
    */
   async remove(id: BrokerId, directoryId = ''): Promise<void> {
     await this.#change((status) => {
@@ -130,10 +130,7 @@ export class VoterChanges {
     this.#deps.logger.info('a voter was removed on request', { peer: id });
   }
 
-  /**
-   * Why the node's seat as a quorum voter cannot pass to another node now, and what to do;
-   * undefined if it can.
-   */
+  /** Explains why quorum voter `id` cannot be replaced by another node now. Returns undefined if it can. */
   problemWithHandOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): string | undefined {
     const step = this.#handOverStep(this.#deps.quorum.status(), id, leaving);
     return typeof step === 'string' ? step : undefined;
@@ -176,9 +173,9 @@ export class VoterChanges {
   }
 
   /**
-   * Replaces the quorum voter `id` with an observer that is not in `leaving`. Resolves when the
-   * decision is recorded; the replacement is complete once `hasVote(id)` is false. Safe to repeat.
-   * Rejects with INVALID_REQUEST.
+   * Starts replacing quorum voter `id` with an observer, other than those that are `leaving` the
+   * cluster. Resolves before the replacement is complete: poll `hasVote(id)` for that. Safe to
+   * repeat. Rejects with INVALID_REQUEST.
    */
   async handOver(
     id: BrokerId,
@@ -238,8 +235,9 @@ export class VoterChanges {
     const image = this.#deps.image();
     const { voters, learners } = status.configuration;
     const { removed, returning, vacant = [] } = intentsOf(status.configuration);
-    // A node that was removed as a voter is not promoted again. The exception is a live broker that
-    // no other voter has replaced yet: its decommission was cancelled, or it has rejoined.
+    // A former voter that was removed is not made a voter again. The exception is a live broker
+    // that was removed by a decommission, such as one that was later cancelled, and was never
+    // replaced.
     const isFit = (id: BrokerId): boolean =>
       image.brokers.has(id)
         ? isEligible(image, id) && (!removed.includes(id) || vacant.includes(id))
@@ -260,8 +258,9 @@ export class VoterChanges {
   }
 
   /**
-   * Makes a membership change, with retries for up to `WAIT_MS`. `next` returns the change, or a
-   * text that says what it waits for, or undefined if there is nothing to do.
+   * Changes the quorum's members, with retries for up to `WAIT_MS`. Before each attempt, `next`
+   * returns the change to make, a string with the reason to wait, or undefined if nothing is left
+   * to do.
    */
   async #change(
     next: (status: QuorumStatus) => MembershipChange | string | undefined,
@@ -318,7 +317,7 @@ function answers({ nodeId, peers }: QuorumStatus, id: BrokerId): boolean {
   return id === nodeId || (peer?.responsive === true && peer.silentForMs < VOTER_TIMEOUT_MS);
 }
 
-/** Why the quorum could not go on without the voter. */
+/** Explains why removing voter `id` would leave the quorum without a live majority. Undefined if it would not. */
 function problemWithout(status: QuorumStatus, id: BrokerId): string | undefined {
   const rest = status.configuration.voters.filter((voter) => voter.id !== id);
   if (rest.length === 0) return `node ${id} is the only voter: add another one first`;

@@ -6,10 +6,7 @@
  */
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 
-/**
- * Appends a coordinator's pending records, and calls `done` once, when none of them is in flight
- * any more.
- */
+/** Appends a coordinator's pending records to its log, and calls `done` when all are committed or have failed. */
 type Append = (done: () => void) => void;
 
 export class AppendRounds {

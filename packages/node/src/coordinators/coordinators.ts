@@ -35,10 +35,7 @@ export interface CoordinatorsOptions<Calls extends CallTable<Calls>, Notice> ext
 > {
   readonly call: ShardCall<Calls>;
   readonly brokerId: BrokerId;
-  /**
-   * The lowest `metadata.version` at which the internal topic can be created. It is created with
-   * `partitions`, `replicationFactor` and `segmentBytes`.
-   */
+  /** The lowest `metadata.version` at which the coordinators' internal topic can be created. */
   readonly level: number;
   readonly partitions: number;
   readonly replicationFactor: number;
@@ -192,8 +189,8 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   }
 
   /**
-   * Calls this broker's coordinator for a partition of the internal topic. Rejects with
-   * NOT_COORDINATOR if another broker leads the partition.
+   * Calls the local coordinator that owns one partition of an internal topic, such as
+   * `__consumer_offsets`. Rejects with NOT_COORDINATOR if another broker leads that partition.
    */
   callShard<Kind extends keyof Calls>(
     partition: number,
@@ -227,7 +224,8 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     const config = new Map([
       ['cleanup.policy', 'compact'],
       ['segment.bytes', String(this.#options.segmentBytes)],
-      // The brokers' default limit may be too low for a coordinator's largest batch.
+      // Set the size limit explicitly: the cluster's default may be too low for a coordinator's
+      // batches.
       ['max.message.bytes', String(DECISION_BYTES_MAX)],
       ...Object.entries(this.#options.topicConfig ?? {}),
     ]);

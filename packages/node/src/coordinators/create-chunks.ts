@@ -1,4 +1,4 @@
-/** Sets up the coordinator in which mirrors store snapshots of the source cluster's groups, queues and sessions. */
+/** Sets up the storage for mirrors' snapshots of a source cluster's consumer groups, queues and MQTT sessions. */
 import { brokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import { TIMELINES_LEVEL } from '@relevo/controller/features';

@@ -41,6 +41,6 @@ export interface GroupHost {
   ): Promise<GroupCalls[Kind][1]>;
   /** The groups that this broker coordinates. Rejects while it loads the state of some of them. */
   listHere(): Promise<readonly GroupSummary[]>;
-  /** The groups of all coordinators. */
+  /** Lists all groups in the cluster, by asking each broker that coordinates any. */
   list(): Promise<ListedGroups>;
 }

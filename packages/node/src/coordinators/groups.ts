@@ -113,8 +113,8 @@ export class Groups implements GroupHost {
   }
 
   /**
-   * Subscribes to the notices of this broker's group coordinators, and to the loss of their
-   * partitions. For the code that holds the connections of group members.
+   * Subscribes to events of this broker's group coordinators, such as a member getting a new
+   * assignment, or groups moving to another broker's coordinator.
    */
   watch(watcher: GroupEvents): void {
     this.#watchers.add(watcher);
@@ -188,9 +188,9 @@ export class Groups implements GroupHost {
   }
 
   /**
-   * Starts watching for the end of the producer's transaction, before a transactional offset
-   * commit. The returned guard tells whether the transaction may have ended since this call. Throws
-   * NOT_COORDINATOR if another broker coordinates the group.
+   * Call this before a transactional offset commit. The returned object later tells whether the
+   * producer's transaction may have ended meanwhile, in which case the offsets must not be written.
+   * Throws NOT_COORDINATOR if another broker coordinates the group.
    */
   guard(group: string, producer: ShardProducer): MarkerGuard {
     checkGroupId(group);

@@ -11,7 +11,7 @@ import type { CallRefusal } from '@relevo/coordination/shard';
 /** The topics that groups can read: all in the current cluster image, except internal ones. */
 export class ImageCatalog implements TopicCatalog {
   readonly #image: () => ClusterImage;
-  /** Caches the catalog's entries, because a commit looks up the topic of each offset. */
+  /** Caches each topic's converted form, because an offset commit looks up the topic once for every offset. */
   readonly #known = new WeakMap<StoredTopic, CatalogTopic>();
 
   constructor(image: () => ClusterImage) {

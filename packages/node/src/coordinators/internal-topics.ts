@@ -24,7 +24,7 @@ export interface InternalTopic {
   readonly config: ReadonlyMap<string, string>;
 }
 
-/** What the coordinators of all internal topics have in common. */
+/** The operations that all kinds of coordinators (for groups, transactions and so on) support. */
 export interface TopicCoordinators {
   readonly host: Pick<ShardHost<never, unknown, unknown>, 'flush' | 'adopt'>;
   readonly create: () => Promise<LiveTopic>;

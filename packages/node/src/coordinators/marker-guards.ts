@@ -1,6 +1,7 @@
 /**
- * Tells a writer of transactional offsets whether the transaction may have ended in the partition
- * while the writer was checking it with the transaction coordinator (KIP-890).
+ * Prevents hanging transactions in offset commits (KIP-890). A broker verifies that a transaction
+ * is open before it writes the offsets. A guard detects if the transaction ends between these
+ * steps.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ShardProducer } from '@relevo/coordination/shard';
@@ -14,8 +15,9 @@ import type {
 export interface MarkerGuard {
   readonly at: PartitionAddress;
   /**
-   * Whether the write may still go ahead. False if a marker has ended the transaction since the
-   * guard was opened, or could have done so at another leader.
+   * Whether the transactional offsets may still be written. False if the transaction has ended
+   * since this guard was created, or the partition's leadership has changed, so that it might have
+   * ended.
    */
   isValid(): boolean;
   /** Stops watching for transaction markers. Must be called for every guard. */
@@ -26,7 +28,7 @@ type Watcher = (marker: TransactionMarker) => void;
 
 export class MarkerGuards {
   readonly #partitions: Pick<PartitionIo, 'led'>;
-  /** The callbacks of the open guards, by producer id. */
+  /** The callbacks to notify when a producer's transaction marker is written, by producer id. */
   readonly #watchers = new Map<number, Set<Watcher>>();
 
   constructor(partitions: Pick<PartitionIo, 'led'>) {

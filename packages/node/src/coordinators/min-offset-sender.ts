@@ -1,9 +1,9 @@
 /**
  * Reports the minimum committed offsets of this broker's groups to the partition leaders, so that
- * retention keeps unread records. Group coordinators report only on topics with
- * `group.protects.retention`. Share coordinators report on all topics, because retention always
- * waits for delayed jobs. Each round first asks the leaders which partitions are awake, and reports
- * only on those.
+ * retention keeps unread records. Consumer groups are reported only for topics with
+ * `group.protects.retention`. Share groups are reported for all topics, because retention must keep
+ * records whose delivery is delayed. Each leader is first asked which partitions it needs reports
+ * on.
  *
  * Only fully replicated offset commits are reported. One that a failover could undo would let
  * retention delete too much.
@@ -42,10 +42,7 @@ const ANSWER_MS = 2_000;
 
 /** The minimum committed offsets among the groups of one coordinator on this broker. */
 export interface CoordinatorOffsets {
-  /**
-   * The coordinator's partition of its internal topic. `leaderEpoch` is the epoch in which it was
-   * loaded.
-   */
+  /** The partition of the internal topic, such as `__consumer_offsets`, that this coordinator owns. */
   readonly partition: number;
   readonly leaderEpoch: LeaderEpoch;
   readonly lowest: readonly LowestOffset[];
@@ -103,7 +100,7 @@ export interface MinOffsetSenderDeps {
 export class MinOffsetSender {
   readonly #deps: MinOffsetSenderDeps;
   readonly #protects = new WeakMap<LiveTopic, boolean>();
-  /** The names of the protected topics, for each version of the image's topics. */
+  /** Caches the names of the topics with `group.protects.retention`, until the topics' metadata changes. */
   readonly #protectedNames = new WeakMap<Topics, ReadonlySet<string>>();
   #sequence = 0;
   /** The minimum committed offsets that were last reported to the leaders. */
@@ -134,17 +131,16 @@ export class MinOffsetSender {
   committed(offsets: readonly GroupOffset[]): void {
     if (this.#isHurried || !this.#areNews(offsets)) return;
     this.#isHurried = true;
-    // Without a timer, a report of the minimum committed offsets is being sent right now. It may
-    // miss this commit, but `#isHurried` makes the next report follow early.
+    // No timer means that a report is being sent to the leaders right now. There is nothing to
+    // reschedule: the next report is scheduled afterwards, and will use the short delay.
     if (this.#timer === undefined) return;
     this.#timer.cancel();
     this.start();
   }
 
   /**
-   * Whether any offset in a topic with `group.protects.retention` is below the reported minimum.
-   * This runs for each commit, mostly with offsets of one topic, so it reuses the last topic
-   * lookup.
+   * Whether a group has committed an offset below the minimum that was last reported to the
+   * partition's leader. Only topics with `group.protects.retention` count.
    */
   #areNews(offsets: readonly GroupOffset[]): boolean {
     let name: string | undefined;
@@ -198,12 +194,12 @@ export class MinOffsetSender {
     const floorsOf = ({ topicId, partitions }: WantedFloors): TopicFloors[] => {
       // The cast is safe: an invalid id is just not found.
       const topic = before.get(topicId as Uuid);
-      // Skip topics that were deleted (hidden) meanwhile: the coordinators have left out their
-      // offsets.
+      // Skip a topic that was deleted while the committed offsets were being collected. Its offsets
+      // may be missing, which would wrongly tell the leader that no group reads it.
       if (topic === undefined || after.get(topic.id)?.name !== topic.name) return [];
       if (isOfShareGroups ? topic.internal : !names.has(topic.name)) return [];
       const lowest = this.#told.get(topic.name);
-      // Partitions that no group reads get -1, because their leaders must know that too.
+      // Report -1 for a partition that no group reads, so that its retention need not wait for any.
       const floors = partitions.map((partition) => {
         const { offset = -1, group = '' } = lowest?.get(partition) ?? {};
         return partitionFloor({ partition, offset, group });
@@ -232,8 +228,8 @@ export class MinOffsetSender {
     try {
       return await this.#deps.brokerCalls.call(leader, methods.reportFloors, request, ANSWER_MS);
     } catch (error) {
-      // A lost report of minimum offsets is safe: the leader keeps all records until it gets one,
-      // and the next report may reach it.
+      // Only log the failure. A leader that lacks a report of the groups' committed offsets keeps
+      // all records, and the next report may reach it.
       this.#deps.logger.debug('a report to a leader failed', { leader, why: messageOf(error) });
       return undefined;
     }

@@ -5,8 +5,8 @@ import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 
 /**
- * Repeats `call` after retriable errors, as long as `shouldContinue` returns true. An error that
- * says that this leader was fenced is never retried.
+ * Repeats `call` after retriable errors, as long as `shouldContinue` returns true. Fencing errors
+ * are never retried, because they mean that a newer leader has replaced the caller.
  */
 export async function retrying<Result>(
   { timers, random }: Pick<Ports, 'timers' | 'random'>,

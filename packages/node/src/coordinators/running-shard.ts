@@ -62,8 +62,8 @@ const TICK_EVERY_MS = 20;
  */
 const UNWRITTEN_TICK_MS = 1_000;
 /**
- * How long calls get COORDINATOR_NOT_AVAILABLE while disks are full, because a failover or
- * retention may still free space. After that they get DISK_FULL, on which new clients give up.
+ * While disks are full, requests get the retriable COORDINATOR_NOT_AVAILABLE for this long, because
+ * a failover or retention may still help. After that they get DISK_FULL.
  */
 const SHORTAGE_GRACE_MS = 10_000;
 /** State imported from a mirror's source is committed in batches of about this many bytes, or this many updates. */
@@ -91,7 +91,7 @@ export interface RunningShardDeps extends ShardLogDeps {
 
 export interface ShardEvents<Notice> {
   readonly notify: (notice: Notice) => void;
-  /** Called when the shard has closed itself, and must be loaded again. */
+  /** Called when the coordinator has stopped after an error, and must reload its state from the log. */
   readonly failed: () => void;
 }
 
@@ -108,12 +108,12 @@ export class RunningShard<Request, Response, Notice> {
    * that the state is not stale.
    */
   readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
-  /** Calls that could not run in time, but must still run because clients never retry them, such as LeaveGroup. */
+  /** Requests that the coordinator could not handle yet, kept because clients never retry them (as LeaveGroup). */
   readonly #postponed: [Request, CallId][] = [];
   #isCatchingUp = false;
-  /** The reply callbacks of the calls that the shard has accepted but not answered yet. */
+  /** The reply callbacks of the requests that the coordinator has accepted but not answered yet. */
   readonly #callers = new Map<CallId, Answer<Response>>();
-  /** The coordinator's results whose replies wait for the high watermark to reach their records. */
+  /** Replies that are held back until the records written for their requests are committed. */
   readonly #waiting = new ProducePurgatory<Decision<Response, Notice>>();
   #state: 'loading' | 'serving' | 'closed' = 'loading';
   #isReplayed = false;
@@ -140,7 +140,7 @@ export class RunningShard<Request, Response, Notice> {
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
   #nextTickMs = 0;
-  /** The last call id that `commit` has used. These ids are negative, so as not to collide with requests' ids. */
+  /** The last id given to a write that no client requested. It counts downwards, as client requests count upwards. */
   #lastCommit = 0;
 
   constructor(
@@ -227,8 +227,8 @@ export class RunningShard<Request, Response, Notice> {
   // --------------------------------------------------------------------------------------- serving
 
   /**
-   * Passes a request to the shard, holds it back, or refuses it. `answer` is called once, possibly
-   * before this method returns.
+   * Passes a request to the coordinator. If the coordinator is not ready, the request is queued or
+   * refused. `answer` is called once, possibly before this method returns.
    */
   call(request: Request, id: CallId, answer: Answer<Response>): void {
     // Replicas are short of disk space, and earlier records are still uncommitted. Refuse at once,
@@ -293,14 +293,15 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   /**
-   * Makes an answer wait until the followers have confirmed that no other coordinator was at work
-   * when its call arrived (invariant G4). The call itself does not wait, so calls keep their order.
+   * Wraps a reply callback so that it waits until the followers have confirmed that this broker
+   * still leads the partition (invariant G4). Only the reply is delayed, so requests keep their
+   * order.
    */
   #onceConfirmed(answer: Answer<Response>): Answer<Response> {
     const confirmation = this.#deps.partitions.confirmLeadership(this.#at);
     return (outcome) => {
-      // A closed coordinator only answers with errors, which are safe to send without confirming
-      // leadership.
+      // A stopped coordinator replies only with errors. Those contain no stale state, so they can
+      // be sent without checking that this broker is still the leader.
       if (this.#state === 'closed') return answer(outcome);
       void confirmation.then((isConfirmed) =>
         answer(isConfirmed ? outcome : { refusal: unconfirmedRefusal(this.#partition) }),
@@ -363,7 +364,7 @@ export class RunningShard<Request, Response, Notice> {
     return this.#postponed.length > 0 && this.isServing && this.#deps.partitions.hasLease();
   }
 
-  /** Runs one postponed call per event-loop turn, so that a backlog does not delay the broker's heartbeats. */
+  /** Runs the requests that arrived while the coordinator was unavailable, one per event-loop turn. */
   #catchUp(): void {
     if (this.#isCatchingUp || !this.#mustCatchUp) return;
     this.#isCatchingUp = true;
@@ -452,8 +453,9 @@ export class RunningShard<Request, Response, Notice> {
   #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
     const { sessions, clock, partitions } = this.#deps;
     try {
-      // Group members' session timeouts pause while the broker lacks its lease from the controller.
-      // A lease for just this partition is not enough, because all coordinators share this clock.
+      // Group members' session timeouts are paused while this broker has lost contact with the
+      // controller. That holds even if this coordinator still works, as all coordinators share a
+      // clock.
       const monotonicMs = sessions.nowMs(partitions.hasLease());
       const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
@@ -533,16 +535,16 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   /**
-   * Schedules an append of the queued batches, unless earlier appends still wait for their commit.
-   * Otherwise a busy cluster has so many small appends that commits take seconds.
+   * Schedules an append of the queued batches, unless an earlier append is not committed yet. That
+   * makes appends fewer and larger under load, where many small ones would take seconds to commit.
    */
   #appendSoon(): void {
     if (this.#isAppendDue || this.#appends > 0 || this.#batches.isEmpty) return;
     this.#isAppendDue = true;
     this.#deps.rounds.next((done) => {
       this.#isAppendDue = false;
-      // The append would be refused while this broker has no lease. The periodic `review` then
-      // retries it.
+      // Skip the append if this broker is not sure that it is still the leader. The batches stay
+      // queued, and a periodic check tries again.
       if (this.#state === 'serving' && this.#mayAppend) this.#append(done);
       else done();
     });
@@ -571,14 +573,14 @@ export class RunningShard<Request, Response, Notice> {
 
   #appended(outcome: AppendOutcome): void {
     if (this.#state !== 'serving') return;
-    // After a timeout the batch is in the log, and may still be committed. The periodic `review`
-    // times out the calls that wait for it.
+    // An append that timed out is in the local log, and may still be committed. So treat it like a
+    // successful one. The requests that wait for it have their own timeout.
     const isInLog =
       outcome.kind === 'appended' ||
       (outcome.written === 'unknown' && outcome.code === 'REQUEST_TIMED_OUT');
     if (isInLog) this.#appendSoon();
-    // Reload only if this broker still leads the partition. Otherwise `ShardHost` is about to close
-    // the shard.
+    // The append has failed, so reload the coordinator's state from the log. If this broker no
+    // longer leads the partition, skip that: the coordinator is about to be closed anyway.
     else if (this.#led?.leaderEpoch === this.#epoch) this.#failed(outcome.message);
   }
 

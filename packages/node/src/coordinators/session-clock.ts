@@ -1,7 +1,7 @@
 /**
- * The time that coordinators measure sessions with. It stands still while members could not reach
- * the coordinator: this process was frozen or busy, or this broker had no lease. So a coordinator
- * never removes a member for a silence that it caused itself.
+ * The clock for group members' session timeouts. It stands still while the coordinator cannot
+ * handle heartbeats, because its process is stalled or has lost contact with the controller. So
+ * members are never removed for heartbeats that were missed through the coordinator's fault.
  */
 import type { Clock } from '@relevo/base/ports';
 
@@ -11,8 +11,8 @@ import type { Clock } from '@relevo/base/ports';
  */
 export const LOOK_EVERY_MS = 250;
 /**
- * The most that the session clock advances between two readings; any more counts as a pause of the
- * process. It allows for a busy event loop being a little late.
+ * The clock for members' session timeouts advances at most this much per update. A longer gap means
+ * that this process was paused, which must not count against the members.
  */
 const STEP_MAX_MS: number = 2 * LOOK_EVERY_MS;
 
@@ -26,15 +26,15 @@ export class SessionClock {
     this.#seenMs = clock.monotonicMs();
   }
 
-  /** Updates the clock as `look` does, and reads it. */
+  /** Updates and returns the time for session timeouts, which excludes periods when the broker was unavailable. */
   nowMs(isReachable = true): number {
     this.look(isReachable);
     return this.#seenMs - this.#standstillMs;
   }
 
   /**
-   * Updates the session clock. It advances only if `isReachable`, which says that the broker could
-   * have answered calls since the last update.
+   * Advances the clock for session timeouts by the time since the last update. That time is skipped
+   * if `isReachable` is false, which means that the broker could not answer heartbeats.
    */
   look(isReachable: boolean): void {
     const nowMs = this.#clock.monotonicMs();

@@ -178,7 +178,7 @@ export class ShardHost<Request, Response, Notice> {
     this.#slots.clear();
   }
 
-  /** Returns the partition's shard, or a refusal if it cannot accept a call of this size now. */
+  /** Returns the partition's coordinator, or an error if it is on another broker, loading, or overloaded. */
   #serving(
     partition: number,
     bytes: number,
@@ -208,8 +208,7 @@ export class ShardHost<Request, Response, Notice> {
     const { clock, random, timers, partitions } = this.#deps;
     const startedMs = clock.monotonicMs();
     const led = partitions.led({ topicId, partition: number });
-    // This broker may already have lost the partition's leadership again. The `lost` callback then
-    // cleans up.
+    // Do not load the coordinator if this broker has already lost the partition's leadership.
     if (led === undefined) return;
     const shard = this.#options.newShard(number, led.leaderEpoch);
     const running = new RunningShard(shard, led, this.#shardDeps, {

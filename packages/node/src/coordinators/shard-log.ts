@@ -33,9 +33,8 @@ export interface ShardLogPart {
 }
 
 /**
- * Passes every record and marker of the log to `shard`, and returns the number of records.
- * Compaction may have removed any of them, so progress is measured by offsets. Ends early when
- * `isWanted` returns false. Rejects if the log cannot be read.
+ * Replays all records and transaction markers of a coordinator's log into its state (`shard`), and
+ * returns the number of records. Ends early when `isWanted` returns false. Rejects on a read error.
  */
 export async function replayLog(
   deps: ShardLogDeps,

@@ -11,8 +11,8 @@ export interface ShareLevelDeps {
 }
 
 /**
- * Throws UNSUPPORTED_VERSION if the cluster cannot serve share groups. Clients give up after that error, so a broker whose
- * metadata may be old throws `retryCode` instead.
+ * Throws UNSUPPORTED_VERSION if the cluster's feature level is too low for share groups. Clients do
+ * not retry that error, so if this broker's metadata may be stale, it throws `retryCode` instead.
  */
 export function checkShareLevel(
   { image, freshness }: ShareLevelDeps,

@@ -33,7 +33,7 @@ import type { Reachability } from './reachability.ts';
 
 /** The file in the data directory that stores the host's IP addresses, to detect a change at the next start. */
 const FILE = 'addresses';
-/** The time to live that CoreDNS has in most clusters. */
+/** How long DNS answers are cached in a typical Kubernetes cluster (the TTL of CoreDNS). */
 const KUBERNETES_DNS_CACHE_MS = 30_000;
 const CALL_BACK_LIMIT_MS = 60_000;
 const POLL_MS = 200;
@@ -152,8 +152,8 @@ export class AddressChange {
       try {
         if (this.#currentIndex === Infinity)
           this.#currentIndex = await controller.committedIndex(CONTROLLER_DEADLINE_MS);
-        // Wait for up-to-date metadata, because it lists the nodes that must be able to reach this
-        // one.
+        // Ask the other nodes whether they can reach this node's new IP address. First wait for
+        // up-to-date metadata, so that the list of nodes is complete.
         if (image().index >= this.#currentIndex) this.#missing = await reachability.whoCannotCall();
         // Give up Raft leadership while some brokers cannot reach this node, or it would fence them
         // as silent.

@@ -20,11 +20,11 @@ export interface ArchiveAdminDeps extends Pick<Ports, 'clock'> {
 export const NO_STORE: wire.DescribeArchiveResponse = describeArchiveResponse();
 
 /**
- * How long a call looks for the active controller. No attempt begins later, so that a change does
- * not start long after its client has given up.
+ * How long a backup or restore request keeps trying to reach the active controller. The limit keeps
+ * an operation from starting long after its client has given up.
  */
 const SEARCH_MS = 10_000;
-/** Timeout of one attempt of a call for which the controller works in the object store. */
+/** Timeout of one attempt of a long-running controller request, such as making or restoring a backup. */
 const WORK_MS = 30 * 60_000;
 
 export class ArchiveAdminClient {

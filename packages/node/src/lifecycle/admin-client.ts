@@ -78,8 +78,8 @@ const DEADLINE_MS = 10_000;
 const TRY_MS = 5000;
 const LIMITS = { deadlineMs: DEADLINE_MS, tryMs: TRY_MS };
 /**
- * Short timeouts for describing the cluster, which changes nothing and takes milliseconds. If no
- * controller answers, the caller has an answer of its own to fall back on.
+ * Short timeouts for asking the controller to describe the cluster, which takes milliseconds. If no
+ * controller answers, the broker describes the cluster from its own metadata.
  */
 const DESCRIBE_LIMITS = { deadlineMs: 4000, tryMs: 1000 };
 /**
@@ -88,7 +88,7 @@ const DESCRIBE_LIMITS = { deadlineMs: 4000, tryMs: 1000 };
  */
 const PLAN_LIMITS = { deadlineMs: 14_000, tryMs: 14_000 };
 
-/** A new topic with more partitions is sent to the controller alone, as it would hold up a batch of changes. */
+/** Topic creations are sent to the controller in batches, except for topics with more partitions than this. */
 const BATCHED_PARTITIONS_MAX = 100;
 const BATCHED_BYTES_MAX = 4096;
 
@@ -115,8 +115,8 @@ export interface AdminClientDeps extends Pick<Ports, 'crc32c'>, LocalHealthDeps 
 
 interface Claim {
   /**
-   * The paths of the things that the admin change touches, on which it takes an optimistic lock.
-   * Empty if the call needs no lock, for example because it changes nothing.
+   * The resources, such as a topic's setting, that the admin request changes. They are checked for
+   * conflicting later changes. Empty if no check is needed, as for a read-only request.
    */
   readonly about: readonly SubjectPath[];
   /**
@@ -124,7 +124,7 @@ interface Claim {
    * conflict, and may apply in any order. By default that holds only for identical requests.
    */
   readonly intent?: string;
-  /** Whether the change is quick to decide, and may go in a batch with others of its client request. */
+  /** Whether the change is cheap enough to be sent to the controller in a batch with others of the same request. */
   readonly isSmall?: boolean;
 }
 
@@ -135,8 +135,8 @@ export class ControllerAdminClient {
   readonly #deps: AdminClientDeps;
   readonly #batches: ChangeBatches;
   /**
-   * Tells when the client's request arrived, and whether the client still waits. Undefined for the
-   * broker's own calls, which take no claims (optimistic locks).
+   * Tells when the client's request arrived, and whether the client still waits. It is used to drop
+   * delayed changes. Undefined for changes that the broker makes on its own behalf.
    */
   readonly #arrival: (() => Arrival) | undefined;
 
@@ -277,8 +277,8 @@ export class ControllerAdminClient {
 
   /** Changes a mirror. Returns an index of the metadata log that includes the change. */
   async alterMirror(change: MirrorChange): Promise<number> {
-    // Storing a failover point (`moment`) needs no lock: a delayed request fails its version check
-    // anyway.
+    // Updates of a mirror's failover point (`moment`) skip the usual check for delayed requests.
+    // They carry a version number, so the controller refuses an outdated one anyway.
     const claim =
       change.change.case === 'moment'
         ? NO_CLAIM
@@ -296,9 +296,9 @@ export class ControllerAdminClient {
   }
 
   /**
-   * Asks the controller to describe the cluster. An overloaded node extends the timeouts, since
-   * users see a timeout as "no controller". They are capped, so that the client still gets an
-   * answer in time.
+   * Asks the controller to describe the cluster. The timeouts grow, up to a limit, while this node
+   * is overloaded, because a timeout would wrongly tell the user that the cluster has no
+   * controller.
    */
   describeCluster(): Promise<ClusterDescription> {
     const limits = {
@@ -379,7 +379,7 @@ export class ControllerAdminClient {
     await this.#call(methods.removeVoter, voter, claimOfNode(voter.nodeId));
   }
 
-  /** The index in the metadata log up to which everything was committed before the call. */
+  /** Asks the active controller for the current commit index of the metadata log. */
   async committedIndex(deadlineMs: number): Promise<number> {
     const options = { deadlineMs };
     return (await this.#client.call(methods.getCommittedIndex, {}, options)).index;
@@ -409,10 +409,10 @@ export class ControllerAdminClient {
       isSmall &&
       bytes.length <= BATCHED_BYTES_MAX &&
       levelOf(this.#deps.image().features, METADATA_VERSION) >= CHANGE_BATCHES_LEVEL;
-    // The controller numbers all admin changes, and refuses this one if a change of the same
-    // resource has a number above `after`. The first attempt sends 0, and the next one the number
-    // from the refusal. So even an old change costs a round trip, on purpose: meanwhile, this broker
-    // notices if the client has cancelled its request right after sending it.
+    // The controller numbers all admin changes, and reports a conflict if the same resource has a
+    // change numbered above `after`. If that change is older than this request, retry with a higher
+    // `after`. Starting at 0 costs a round trip on purpose: it gives this broker time to notice
+    // that the client has already cancelled the request.
     for (let after = 0; ;) {
       const attempt = { ...change, after };
       const answer = await (isBatched
@@ -429,8 +429,8 @@ export class ControllerAdminClient {
 
   async #hasClaims(path: string): Promise<boolean> {
     if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
-    // Ask the controller: a broker that has just started or is cut off may not know the current
-    // `metadata.version`.
+    // The feature level looks too low, but this broker's metadata may be stale, as after a start.
+    // So ask the controller for the current level.
     const options = { ...LIMITS, path };
     const { features } = await this.#client.call(methods.describeCluster, {}, options);
     return features.some(({ name, level }) => name === METADATA_VERSION && level >= CLAIMS_LEVEL);
@@ -466,7 +466,7 @@ const overtaken = (): ApiError =>
       'before you retry',
   );
 
-/** Refusals that an earlier attempt of the same call may have caused. */
+/** Errors that a retry can get because an earlier attempt has succeeded, although its response was lost. */
 const MAY_BE_OWN_DOING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'UNKNOWN_TOPIC_OR_PARTITION',
   'TOPIC_ALREADY_EXISTS',

@@ -66,8 +66,8 @@ const FIRST_WAITING_LINE_MS = 2000;
  */
 const PREDECESSOR_SESSIONS = 3;
 /**
- * The fraction of the session timeout after a confirmed heartbeat during which no controller can
- * have fenced this broker.
+ * After sending a heartbeat that the controller confirms, a broker cannot be fenced for at least
+ * this fraction of the session timeout.
  */
 export const CERTAIN_PART: number = 1 / SILENT_PART;
 /**
@@ -125,10 +125,7 @@ interface Session {
   readonly stream: MessageStream<BrokerHeartbeat>;
   readonly channel: Channel;
   sequence: number;
-  /**
-   * The send times of the heartbeats after the last confirmed one, by sequence number, oldest
-   * first.
-   */
+  /** The send time of each heartbeat that the controller has not confirmed yet, by sequence number. */
   readonly sent: Map<number, Sending>;
   /** The sequence number of the last heartbeat that got a reply, or 0 if none has. */
   heard: number;
@@ -153,9 +150,9 @@ export class BrokerLifecycle {
   /** Whether this broker is fenced according to the controller's last reply. */
   #fencedByController = true;
   #leaseEndMs = Number.NEGATIVE_INFINITY;
-  /** When the last heartbeat that the controller has confirmed was sent. */
+  /** The send time of the latest heartbeat that the controller has confirmed. */
   #counted: Sending | undefined;
-  /** The highest index of the metadata that a controller has reported. */
+  /** The highest metadata log index that the controller has reported in a heartbeat reply. */
   #controllerIndex = 0;
   #certainWaiters: (() => void)[] = [];
   /** When a heartbeat last reported a hung or failed disk. */
@@ -208,7 +205,7 @@ export class BrokerLifecycle {
 
   /**
    * Whether this broker is unfenced, and sent a confirmed heartbeat within the configured session
-   * timeout. Unlike `!fenced`, this is not extended when the node stalls.
+   * timeout. This is stricter than `!fenced`, which allows extra time while the node is overloaded.
    */
   get hasStrictLease(): boolean {
     return !this.fenced && (this.leaseLeftMs ?? 0) > 0;
@@ -219,7 +216,7 @@ export class BrokerLifecycle {
     return this.#diskHangs;
   }
 
-  /** The time until `hasStrictLease` ends. See `Lease.leftMs`. */
+  /** The time until the broker's session expires without further heartbeats; undefined if it is already fenced. */
   get leaseLeftMs(): number | undefined {
     if (this.#fencedByController || this.#counted === undefined) return undefined;
     return this.#counted.atMs + this.#options.sessionTimeoutMs - this.#deps.clock.monotonicMs();
@@ -235,16 +232,18 @@ export class BrokerLifecycle {
     const informed = this.#lastInformed();
     if (this.fenced || informed === undefined) return false;
     const { atMs, wallMs } = informed;
-    // A heartbeat that reports a bad disk or asks for a shutdown makes the controller remove this
-    // broker from ISRs at once, so the session timeout guarantees nothing after such a heartbeat.
+    // A recent heartbeat normally shows that this broker is still in its ISRs. That does not hold
+    // if it reported a bad disk or a shutdown, because the controller then removes the broker at
+    // once.
     if (atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
 
   /**
-   * Returns when the last heartbeat was sent that meets two conditions: the controller has
-   * confirmed it, and this broker's metadata has reached the index in that reply.
+   * Returns the send time of the latest confirmed heartbeat. Each reply names the controller's
+   * metadata index, and a heartbeat counts only once this broker's metadata has caught up with that
+   * index.
    */
   #lastInformed(): Sending | undefined {
     const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
@@ -252,16 +251,16 @@ export class BrokerLifecycle {
   }
 
   /**
-   * Whether this broker cannot have been fenced (`certain`), and has also applied all leader
-   * elections that the controller knew of in its latest reply.
+   * Whether this broker knows of all leader elections up to the controller's latest heartbeat
+   * reply, and that reply is so recent that the broker cannot have been fenced since.
    */
   get knowsElections(): boolean {
     return this.certain && this.#deps.publisher.image().index >= this.#controllerIndex;
   }
 
   /**
-   * Waits until this broker is `certain` that it is not fenced, but at most a third of the session
-   * timeout. Sends a heartbeat at once if it has to wait.
+   * Waits until a recent heartbeat proves that this broker is not fenced, and sends one if needed.
+   * Resolves after a third of the session timeout at the latest.
    */
   untilCertain(): Promise<void> {
     if (this.certain || this.#state !== 'inSession') return Promise.resolve();
@@ -305,9 +304,9 @@ export class BrokerLifecycle {
   }
 
   /**
-   * Asks the controller to move leadership away, then ends the session. Resolves when this broker
-   * is released, after `timeoutMs`, or if no controller has answered for a session. Keep serving
-   * until it has resolved.
+   * Performs a controlled shutdown: asks the controller to move this broker's leaderships away.
+   * Resolves when that is done, after `timeoutMs`, or when no controller has answered for a session
+   * timeout. The broker must keep serving clients until then.
    */
   async shutdown(timeoutMs: number): Promise<ShutdownOutcome> {
     // A broker that never registered leads nothing.
@@ -336,7 +335,7 @@ export class BrokerLifecycle {
     else this.#waitLimit = timers.after(waitMs, () => this.#giveUp(beganMs, timeoutMs, giveUp));
   }
 
-  /** Ends the session at once. */
+  /** Stops sending heartbeats to the controller at once, without a controlled shutdown. */
   stop(): void {
     if (this.#state === 'stopped') return;
     if (this.#state !== 'failed') this.#state = 'stopped';
@@ -535,9 +534,9 @@ export class BrokerLifecycle {
     const oldest = Math.max(session.heard, session.sequence - UNCOUNTED_MAX) + 1;
     const sentMs = session.sent.get(oldest)?.atMs;
     if (sentMs === undefined) return false;
-    // Reopening the stream takes several round trips, so a node that stalls waits longer, up to a
-    // whole session timeout. Timers run before input is read: after a stall the reply may be
-    // waiting in the socket, and would be lost with the stream.
+    // Wait longer for the controller's reply if this process has stalled, up to a whole session
+    // timeout. After a stall, timers fire before sockets are read, so the reply may have arrived
+    // unread. Reconnecting would lose it, and take several round trips.
     const sessionMs = stretched(this.#deps, this.#options.sessionTimeoutMs);
     const stalledMs = this.#deps.localHealth?.stalledMs(sentMs) ?? 0;
     return nowMs - sentMs > Math.min(stretched(this.#deps, sessionMs / 3) + stalledMs, sessionMs);
@@ -654,7 +653,7 @@ export class BrokerLifecycle {
       this.#openSession();
       return;
     }
-    // There is a controller now: retry at once.
+    // A new active controller is known, so run any pending retry now instead of after its backoff.
     const retry = this.#retry;
     this.#retry = undefined;
     retry?.timer.cancel();
@@ -672,9 +671,9 @@ export class BrokerLifecycle {
       this.#heartbeatNow();
       return;
     }
-    // The controller confirms a change of users, ACLs or quotas only when all brokers have reported
-    // it, so send a heartbeat at once. Skip that if many heartbeats are unconfirmed, so that a
-    // burst of changes cannot crowd out those that renew the lease.
+    // A request that changes users, ACLs or quotas waits until every broker's heartbeat shows that
+    // it has applied the change. So send a heartbeat now. Skip that if many are unconfirmed: only a
+    // limited number can be tracked, and the regular ones are needed to keep the session alive.
     const hasRoom = (this.#session?.sent.size ?? Infinity) < UNCOUNTED_MAX / 4;
     if (hasRoom && image.appliedChanges.at(-1) !== this.#reportedChange) this.#heartbeatNow();
     for (const broker of image.brokers.values()) {

@@ -1,7 +1,6 @@
 /**
- * Sends the small changes of one client request, such as its new topics, to the controller in one
- * call. The controller decides them in the same turn of its event loop, so they share their entries
- * of the metadata log, their syncs and their line in the log.
+ * Batches the small admin changes of one client request, such as the creation of several topics,
+ * into one call to the controller. They can then share a metadata log entry and its fsync.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
@@ -38,8 +37,8 @@ export class ChangeBatches {
     let batch = this.#open.get(request);
     if (batch === undefined || batch.members.length === CHANGES_PER_BATCH_MAX) {
       const members: Member[] = [];
-      // Send the batch in a microtask. The changes of one client request run concurrently through
-      // the same `await`s, so all of them have been added by then.
+      // Send the batch in a microtask. All changes of one client request reach this method before
+      // that microtask runs, because they start together and pass the same number of `await`s.
       const outcomes = Promise.resolve().then(() => {
         this.#open.delete(request);
         return this.#call(members, member);

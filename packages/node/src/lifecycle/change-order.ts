@@ -1,26 +1,24 @@
 /**
- * Decides whether a client's admin change may follow another change of the same subject, so that a
- * delayed change never undoes a later one (invariant K9). The request is allowed if this broker
- * knew of the other change when the request arrived, or learned of it a moment later, since the
- * broker's metadata always lags a little.
+ * Keeps a delayed admin request from undoing a later change of the same resource (invariant K9).
+ * The request may go ahead if the other change came first: this broker knew of it when the request
+ * arrived, or learned of it a moment later, since a broker's metadata always lags a little.
  *
- * A request may have lain unread in a socket while the process was frozen. So it counts as having
- * arrived two ticks of a timer before it was read, however long these ticks took.
+ * A request may have waited unread in a socket while the process was frozen. So its arrival is
+ * dated back by two ticks of a periodic timer, which covers any such freeze.
  */
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 
 const TICK_MS = 100;
 /**
- * At each timer tick, the broker notes the latest admin change in its metadata, to order requests
- * against conflicting changes. It keeps this many ticks. A request older than all of them loses any
- * conflict.
+ * The broker regularly samples the sequence number of the latest admin change, to tell later
+ * whether a change came before or after a given request. It keeps this many samples. A request that
+ * is older than all samples is refused if it conflicts with any change.
  */
 const TICKS_KEPT = 1200;
 /**
- * Admin changes that are this close in time count as concurrent, and may apply in either order.
- * This includes the two timer ticks for which a request is assumed to have lain unread in its
- * socket.
+ * Two admin changes of the same resource count as concurrent if they are at most this far apart.
+ * They may then be applied in either order.
  */
 const CONCURRENT_MS = 400;
 const FORWARDED_KEPT = 1000;
@@ -36,7 +34,7 @@ export interface Arrival {
    * at a time, in the order in which the client sent them.
    */
   readonly pipeline?: symbol | undefined;
-  /** The sequence number of the latest admin change that the client had seen, if its request includes one. */
+  /** The sequence number of the latest admin change that the client knew of, if it has sent that number. */
   readonly basis?: number;
 }
 
@@ -80,8 +78,9 @@ export class ChangeOrder {
     // Refuse a request that its client has given up on. The network may have delayed it for any
     // length of time, so it could be older than the conflicting change.
     if (isAbandoned) return false;
-    // Allow a request that was read after this broker got the answer to the conflicting change.
-    // Otherwise a stalling broker could refuse a client that changes the same thing repeatedly.
+    // Allow the request if this broker had itself completed the conflicting change before reading
+    // the request. So a client that changes one resource twice in a row is not refused after a
+    // stall.
     const forwarded = this.#forwarded.get(sequence);
     if ((forwarded?.atMs ?? Infinity) <= atMs) return true;
     // Allow a request that was queued behind the conflicting admin change on the same connection:

@@ -9,8 +9,8 @@ import { quotaKey } from '@relevo/controller/parts/security';
 import type { SecurityChange } from '@relevo/controller/parts/security';
 
 /**
- * Returns the keys on which a change of settings takes optimistic locks: one for each named
- * setting. A reset that found nothing to reset names no setting, and locks all settings of `owner`.
+ * Returns the resource paths that are checked for conflicts with a change of settings: one path per
+ * setting. If the change names no setting, the one path covers all settings of `owner`.
  */
 export function settingPaths(
   owner: SubjectPath,
@@ -23,14 +23,14 @@ export function settingPaths(
   ]);
 }
 
-/** The principals whose ACLs a revocation has searched. A null item stands for all principals. */
+/** The principals named in the filters of a request to delete ACLs. Null stands for a filter that matches all. */
 export type SearchedPrincipals = readonly (string | null)[];
 
 /**
- * Returns the keys on which a change of users, ACLs or quotas takes an optimistic lock. A removal
- * locks all rights of its principal, so that an earlier grant that was delayed cannot take effect
- * after the removal. A removal that matched nothing (`records` is empty) locks the rights of the
- * `searched` principals.
+ * Returns the resource paths that are checked for conflicts with a change of users, ACLs or quotas.
+ * Deleting an ACL covers all ACLs of its principal, so that an earlier but delayed grant cannot
+ * take effect afterwards. That holds even if nothing was deleted: `searched` then has the
+ * principals.
  */
 export const securityPaths = (
   records: readonly SecurityChange[],

@@ -1,7 +1,8 @@
 /**
- * Calls to the active controller, wherever it is. A call is retried until its deadline, at other
- * addresses if necessary. One attempt takes at most a third of a session, so that a hanging
- * controller does not cost the broker its own session. All methods here are safe to repeat.
+ * A broker's client for the active controller. A call is retried until its deadline, at other
+ * controllers if necessary. By default an attempt takes at most a third of the session timeout, so
+ * that the broker can leave a hanging controller before its session expires. All calls are
+ * idempotent.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
@@ -41,7 +42,7 @@ export interface ControllerClientDeps extends DistanceDeps, LocalHealthDeps {
 
 export interface ControllerAnswer<Response> {
   readonly response: Response;
-  /** An earlier attempt got no answer: it may have been carried out, or may still be. */
+  /** Whether an earlier attempt of this call got no answer, and so may have taken effect too, or may still do so. */
   readonly triedBefore: boolean;
 }
 
@@ -49,12 +50,9 @@ export interface AttemptOptions {
   readonly deadlineMs: number;
   /** Timeout of one attempt. Default: a third of the broker's session timeout. */
   readonly tryMs?: number;
-  /** The method path to name in errors, if the request only wraps a call of that method. */
+  /** The RPC method to name in error messages. Set it if the request is an envelope for a call of another method. */
   readonly path?: string;
-  /**
-   * Called before each attempt, starting with 0. From 1 on, an earlier attempt may have been
-   * carried out.
-   */
+  /** Called before each attempt with its number, from 0. On a retry, an earlier attempt may have taken effect. */
   readonly onTry?: (attempt: number) => void;
 }
 
@@ -86,7 +84,7 @@ export class ControllerClient {
     this.#unsubscribe = publisher.onController(() => this.#locator.moved());
   }
 
-  /** The channel to the controller to ask now. Stays open; call `failed` or `worked` afterwards. */
+  /** Returns a shared channel to the presumed active controller. Report the outcome with `failed` or `worked`. */
   channel(): Channel {
     const address = this.#locator.address();
     const known = this.#channels.get(address);
@@ -152,8 +150,9 @@ export class ControllerClient {
     options: AttemptOptions,
   ): Promise<ControllerAnswer<Response>> {
     const { clock, timers, random } = this.#deps;
-    // Only an explicit timeout is lengthened by `cluster.round.trip.ms`. The default follows the
-    // session timeout, which allows for the round trip already.
+    // Add the configured network latency (`cluster.round.trip.ms`) only to a timeout that the
+    // caller has given. The default timeout is derived from the session timeout, which already
+    // includes it.
     const tryMs =
       options.tryMs === undefined
         ? stretched(this.#deps, this.#tryMs)
@@ -230,7 +229,7 @@ export class ControllerClient {
 /** An attempt failed because of the controller that was asked, not because of the request. */
 export class TryAnotherController extends Error {
   override readonly name = 'TryAnotherController';
-  /** The error named another controller, which may be asked at once. */
+  /** Whether the next attempt needs no backoff, because the error has redirected to another controller. */
   readonly atOnce: boolean;
 
   constructor(cause: unknown, atOnce: boolean) {
@@ -245,7 +244,7 @@ function mayTryElsewhere(error: unknown): boolean {
   // the other controllers, whose secret may match this node's.
   if (error.code === 'CLUSTER_AUTHORIZATION_FAILED') return true;
   if (error.code !== undefined) return error.code === 'NOT_CONTROLLER';
-  // UNIMPLEMENTED: during a rolling upgrade the leader may still run an older version.
+  // UNIMPLEMENTED is retried too: in a rolling upgrade, the controller may not be upgraded yet.
   return (
     error.status === 'UNAVAILABLE' ||
     error.status === 'CANCELLED' ||

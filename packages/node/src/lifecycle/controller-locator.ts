@@ -10,7 +10,7 @@ export class ControllerLocator {
   readonly #known: () => ControllerInfo | undefined;
   #next = 0;
   #hint: string | undefined;
-  /** The controller that the metadata named, but that did not work. */
+  /** The active controller according to this node's metadata, if a call to it has failed. It is then skipped. */
   #doubted: ControllerInfo | undefined;
 
   constructor(options: {
@@ -45,7 +45,7 @@ export class ControllerLocator {
     return better;
   }
 
-  /** The address has answered: keep it until it fails or the metadata names another one. */
+  /** Notes that the controller at `address` has answered, so that further calls go to it too. */
   worked(address: string): void {
     const known = this.#known();
     this.#hint = known?.address === address ? undefined : address;

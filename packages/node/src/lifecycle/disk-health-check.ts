@@ -80,7 +80,7 @@ export class DiskHealthCheck {
     const { clock } = this.#deps;
     if (this.#failed || this.#file === undefined) return 0;
     const beganMs = clock.monotonicMs();
-    // A failure is left to the next check, which repeats the write.
+    // Ignore errors here. The next regular disk check repeats this write, and reports them.
     await this.#write().catch(() => undefined);
     return clock.monotonicMs() - beganMs;
   }

@@ -1,6 +1,7 @@
 /**
- * Warns once if the nodes are much farther apart than `cluster.round.trip.ms` says. A broker's heartbeat is confirmed
- * after a round trip to the controller, a wait for the quorum's next heartbeat, and a round trip within the quorum.
+ * Warns once if the network latency between nodes is much higher than `cluster.round.trip.ms`. It
+ * is estimated from the time that the controller takes to confirm a heartbeat: one round trip to
+ * the controller, a wait for the next Raft heartbeat, and one round trip between the controllers.
  */
 import type { DistanceDeps } from '@relevo/base/distance';
 import { stretched, type LocalHealthDeps } from '@relevo/base/local-health';

@@ -1,4 +1,4 @@
-/** What a broker registers with, and the timing of its session. */
+/** The data that a broker sends to the controller to register, and its heartbeat interval and session timeout. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
@@ -12,7 +12,7 @@ export interface BrokerLifecycleOptions {
    */
   readonly incarnations: readonly string[];
   readonly directoryId: string;
-  /** host:port of the first listener. */
+  /** The address, as host:port, that this broker advertises to clients of its first gRPC listener. */
   readonly clientAddress: string;
   /** The host:port at which other nodes reach this broker. */
   readonly peerAddress: string;

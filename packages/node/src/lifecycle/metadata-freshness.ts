@@ -59,13 +59,13 @@ export class MetadataFreshness {
   }
 
   /**
-   * Resolves when this node has applied everything committed before the call, so that it can tell
-   * what does not exist. Rejects with LEADER_NOT_AVAILABLE if it cannot find out. Callers share
-   * requests to the controller.
+   * Waits until this node's metadata has caught up with the controller's, as is needed before
+   * telling a client that a topic does not exist. Rejects with LEADER_NOT_AVAILABLE if that fails.
+   * Concurrent callers share requests to the controller.
    */
   async untilCurrent(): Promise<void> {
     if (!this.#caughtUp() || !this.isCurrent) throw this.#refusal();
-    // Below `metadata.version` 1, the controller may be too old to tell its committed index.
+    // Do not wait at `metadata.version` 0, where the controller may not support this request.
     if (levelOf(this.#publisher.image().features, METADATA_VERSION) < 1) return;
     // If a catch-up with the controller is already running, wait for the next one. The running one
     // may have begun before the metadata change that this caller needs to see.
@@ -119,10 +119,7 @@ export class MetadataFreshness {
     });
   }
 
-  /**
-   * False while the broker is fenced, and so may have missed changes of the metadata. Stays true
-   * during a lease that is extended under overload.
-   */
+  /** Whether this node's metadata can be assumed to be up to date. False while the broker is fenced. */
   get isCurrent(): boolean {
     return this.#lifecycle?.fenced !== true;
   }
@@ -138,7 +135,7 @@ export class MetadataFreshness {
     return this.#lifecycle.fenced ? 'the broker is fenced' : undefined;
   }
 
-  /** The lease of the broker on its session with the controller. */
+  /** Returns the broker's lease: its right to act as a leader, which lasts while its heartbeats are confirmed. */
   leaseOf(lifecycle: BrokerLifecycle): Lease {
     return {
       isValid: () => lifecycle.hasStrictLease,

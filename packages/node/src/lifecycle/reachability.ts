@@ -47,7 +47,7 @@ export class Reachability {
     ];
   }
 
-  /** Whether another node serves. None does while the whole cluster starts. */
+  /** Whether any other node is serving clients. False, for example, while the whole cluster is starting. */
   isAnyServing(): Promise<boolean> {
     return new Promise((resolve) => {
       const asked = [...this.#others().values()].map(async (address) => {
@@ -93,7 +93,7 @@ export class Reachability {
     return others;
   }
 
-  /** Each call has a new connection, so that the name is resolved for it. */
+  /** Calls another node over a new connection, so that its host name is looked up in DNS again. */
   async #call<Request, Response>(
     address: string,
     method: Method<Request, Response, 'unary'>,

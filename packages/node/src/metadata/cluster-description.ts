@@ -67,7 +67,7 @@ export interface ClusterDescription {
   readonly controllerTerm: number;
   readonly committedIndex: number;
   readonly voters: readonly VoterDescription[];
-  /** Controllers without a vote. */
+  /** The controllers that replicate the metadata log, but are not voters. */
   readonly observers: readonly VoterDescription[];
   /** The ids of decommissioned quorum voters that no other node has replaced yet. */
   readonly vacantVotes: readonly number[];
@@ -165,7 +165,7 @@ export function describeCluster(
   };
 }
 
-/** Partitions without a leader first, then those with an offline replica. */
+/** Lists a limited number of unhealthy partitions: first leaderless ones, then those with an offline replica. */
 function ailing(image: ClusterImage): AilingPartition[] {
   const leaderless: AilingPartition[] = [];
   const others: AilingPartition[] = [];

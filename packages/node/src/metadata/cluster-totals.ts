@@ -24,7 +24,7 @@ export interface ClusterTotals {
   readonly notPreferred: number;
 }
 
-/** Counts the partitions, and those with each problem, in one pass. */
+/** Counts all partitions, and those that are under-replicated, offline, and so on. */
 export function clusterTotals(image: ClusterImage, topicDefaults: TopicSettings): ClusterTotals {
   const total = {
     partitions: 0,

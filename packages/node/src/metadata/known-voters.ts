@@ -48,7 +48,7 @@ export class KnownVoters {
   readonly #path: string;
   readonly #listeners: (() => void)[] = [];
   #members: QuorumMembers;
-  /** Observers and former members, the most recent first. */
+  /** Known nodes that are not voters now, but can be asked where the controllers are. The most recent is first. */
   #others: readonly Voter[];
   /** The voters that other nodes named when this node last searched for the controllers. */
   #reported: readonly Voter[] = [];
@@ -191,9 +191,9 @@ export class KnownVoters {
         request,
         options,
       );
-      // Ignore a quorum with another `history` id, which means that it was bootstrapped separately.
-      // The cluster id is not enough: our initial voters may have left, been wiped, and
-      // bootstrapped a new cluster with the same id.
+      // Ignore the answer if it describes a different quorum. `history` is an id that each quorum
+      // gets when it is first formed. Comparing cluster ids is not enough, because former voters
+      // may have been wiped, and have formed a new cluster with the same cluster id.
       if (history !== '' && ![history, ''].includes(this.#members.history)) return [];
       return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
     } catch (error) {
@@ -220,6 +220,6 @@ export class KnownVoters {
   }
 }
 
-/** The first node with each id. */
+/** Removes duplicates from a list of nodes, keeping the first entry for each id. */
 const distinct = (nodes: readonly Voter[]): Voter[] =>
   nodes.filter(({ id }, at) => nodes.findIndex((other) => other.id === id) === at);

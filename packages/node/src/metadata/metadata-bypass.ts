@@ -1,8 +1,8 @@
 /**
- * Keeps the metadata of a voter current while its disk is slow. Raft applies an entry only when it
- * is durable here, so the broker would learn last of all that its partitions have new leaders, and
- * would keep its clients waiting. Meanwhile it follows the active controller as a broker without a
- * vote does. Raft later brings the same entries, and they are skipped.
+ * Keeps a voter's metadata current while its disk is slow. Raft applies an entry only after writing
+ * it to the local disk, so the node would learn late of new partition leaders, and its clients
+ * would wait. So during a slow write, the node streams committed entries from the active
+ * controller, as plain brokers do. When Raft later delivers the same entries, they are skipped.
  */
 import { MetadataFollower } from './metadata-follower.ts';
 import type { MetadataFollowerDeps, MetadataFollowerOptions } from './metadata-follower.ts';
@@ -22,7 +22,10 @@ export class MetadataBypass {
     this.#options = options;
   }
 
-  /** `writingMs` is the age of the running write of the metadata log, or 0 if there is none. */
+  /**
+   * Starts or stops fetching metadata directly from the active controller. `writingMs` is how long
+   * the current write to the local Raft log has taken so far, or 0 if there is none.
+   */
   review(writingMs: number): void {
     const active = this.#deps.publisher.controller();
     const address = active?.id === this.#options.nodeId ? undefined : active?.address;

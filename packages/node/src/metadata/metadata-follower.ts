@@ -83,11 +83,11 @@ export class MetadataFollower {
   constructor(deps: MetadataFollowerDeps, options: MetadataFollowerOptions) {
     this.#deps = deps;
     this.#options = options;
-    // Spreads the brokers over the controllers.
+    // Start at a random controller, so that not all brokers fetch metadata from the same one.
     this.#next = Math.floor(deps.random.float() * deps.known.addresses().length);
   }
 
-  /** Whether the controller that this node follows knows the active controller. */
+  /** Whether the controller from which this broker fetches metadata knows who leads the quorum. */
   get knowsLeader(): boolean {
     return this.#knowsLeader;
   }
@@ -163,7 +163,8 @@ export class MetadataFollower {
     if (part.members !== undefined) this.#deps.known.learn(part.members);
     this.#lastLeaderMs = this.#lastPartMs;
     const known = publisher.controller();
-    // A controller that lags may still name the previous leader.
+    // Ignore news of the active controller from an older Raft term, which a lagging sender may
+    // report.
     if (known !== undefined && part.controllerTerm < known.term) return;
     publisher.setController({
       id: brokerId(part.controllerId),

@@ -93,9 +93,9 @@ export class MetadataPublisher {
   }
 
   /**
-   * Applies entries one at a time, and skips any entry that contradicts the image as a whole. The
-   * controller never proposes one, because it replays its decisions first. If one exists anyway,
-   * every node skips it in the same way and can still start.
+   * Applies metadata log entries one at a time, and skips each entry that is inconsistent with the
+   * metadata so far. Such an entry should not exist, because the controller applies its changes
+   * before writing them. If one does, every node skips it in the same way, and can still start.
    */
   #foldOneByOne(entries: readonly FreshEntry[]): { image: ClusterImage; delta: MetadataDelta } {
     let image = this.#image;
@@ -139,7 +139,7 @@ export class MetadataPublisher {
   }
 }
 
-/** The image after a snapshot and the entries with records that follow it, whether committed or not. */
+/** Builds the cluster metadata from a snapshot and the log entries after it, which need not be committed. */
 export function imageOf(
   snapshot: Uint8Array | undefined,
   entries: readonly CommittedEntry[],

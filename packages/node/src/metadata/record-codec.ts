@@ -34,8 +34,8 @@ export const decodeRecords = (data: Uint8Array): readonly MetadataRecord[] =>
   data.length === 0 ? [] : MetadataBatchCodec.decode(data).records.map(validFromWire);
 
 /**
- * Converts an image to its snapshot message. The deleted topics are in a separate field, which
- * older nodes ignore.
+ * Converts the cluster metadata to a protobuf snapshot. The ids of deleted topics go into a field
+ * of their own, and not among the records, so that older nodes can ignore them.
  */
 export const snapshotOf = (image: ClusterImage): MetadataSnapshot => ({
   index: image.index,
@@ -75,7 +75,7 @@ export function encodeSnapshotInTurns(
     : inTurns(snapshot, timers);
 }
 
-/** Encoded protobuf messages can be concatenated, which merges their fields. */
+/** Encodes a snapshot in pieces, yielding to the event loop in between. Protobuf allows concatenating them. */
 async function inTurns(
   { index, term, records, deletedTopicIds }: MetadataSnapshot,
   timers: Timers,
@@ -107,10 +107,7 @@ function validToWire(record: MetadataRecord): WireRecord {
   return toWire(record);
 }
 
-/**
- * Converts a protobuf message to a record, and validates it. Throws a RangeError for records that
- * no controller proposes.
- */
+/** Converts a protobuf message to a metadata record. Throws a RangeError if the record is invalid. */
 const validFromWire = (wire: WireRecord): MetadataRecord => valid(fromWire(wire));
 
 function valid(record: MetadataRecord): MetadataRecord {
@@ -123,9 +120,7 @@ function valid(record: MetadataRecord): MetadataRecord {
 export const validateData = (data: Uint8Array): string | undefined =>
   problemOf(() => decodeRecords(data));
 
-/**
- * What is wrong with the snapshot; undefined: `decodeSnapshot` accepts it, and it has that index.
- */
+/** Checks that `bytes` is a valid metadata snapshot taken at log index `index`. Returns the problem, if any. */
 export const validateSnapshot = (bytes: Uint8Array, index: LogIndex): string | undefined =>
   problemOf(() => {
     const image = decodeSnapshot(bytes);
@@ -205,10 +200,7 @@ function piecesOf(ids: readonly number[], each: number): readonly number[][] {
   );
 }
 
-/**
- * Converts a protobuf message to a record. Throws if the record is well-formed, but not one that a
- * controller writes.
- */
+/** Converts a protobuf message to a metadata record. Throws for an unknown kind of record, or an invalid id. */
 export function fromWire({ record }: WireRecord): LogRecord {
   switch (record?.case) {
     case 'partitionsCreation': {

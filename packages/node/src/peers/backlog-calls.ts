@@ -1,4 +1,4 @@
-/** Asks the leader of partitions for the ends of their logs, and for the first record at an offset. */
+/** Asks partition leaders for the data to compute consumer lag: log offsets, and the oldest unread record. */
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
@@ -28,9 +28,9 @@ export interface Backlog extends Omit<BacklogPosition, 'withKey'> {
   /** The timestamp of the first record at or after the requested offset. */
   readonly timestampMs?: number | undefined;
   readonly key?: Uint8Array | undefined;
-  /** If set, there is no record for consumers between the requested offset and this one. */
+  /** If set, the log has no record that consumers can see from the requested offset up to this offset. */
   readonly emptyTo?: number | undefined;
-  /** The offset of the first record at or after the requested offset, if its key was asked for. */
+  /** The offset of the first record at or after the requested offset. Set only if the request asked for its key. */
   readonly recordOffset?: number | undefined;
   /**
    * The offset from which the log has no gaps and no transactions, so that a difference of offsets
@@ -48,8 +48,8 @@ export interface BacklogTransaction {
 }
 
 /**
- * Asks a broker for the log ends and the first record at each position. Partitions that the broker
- * does not lead are missing from the answer.
+ * Asks a broker for each partition's start and end offsets, and for the first record at or after a
+ * given offset. Partitions that the broker does not lead are missing from the answer.
  */
 export type AskBacklogs = (
   broker: BrokerId,

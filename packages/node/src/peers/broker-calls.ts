@@ -1,11 +1,10 @@
 /**
- * Carries the calls and streams that `calls/` declares, and checks what arrives. Every broker
- * defines the same calls, and gets a function that reaches any broker; when a broker calls itself,
- * nothing is encoded. Values may contain what JSON can, and Uint8Arrays. A call on behalf of a
- * client includes its `Caller`.
+ * The RPC layer between brokers, for the calls and streams that are declared in `calls/`. Messages
+ * are JSON plus byte arrays, and are validated on arrival. When a broker calls itself, nothing is
+ * encoded. A call on behalf of a client includes the client's identity (`Caller`).
  *
- * The calls and answers of one event-loop turn share a message, because a gRPC call of its own
- * costs more than most of them. Calls exist from `metadata.version` 5 on, streams from 7 on.
+ * All calls and answers of one event-loop turn are batched into one message, to save gRPC overhead.
+ * Calls need `metadata.version` 5, and streams need 7.
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
@@ -111,7 +110,7 @@ export class BrokerCalls extends Connections implements Component {
     return this.sender(call, options, handler);
   }
 
-  /** Returns a function that sends `call` to other brokers, and to `handler` for this one. */
+  /** Returns a function that sends `call` to any broker. If that is the local broker, it runs `handler` directly. */
   sender<Request, Response>(
     call: Call<Request, Response>,
     { lane = '', attach, older }: NoInfer<CallOptions<Request, Response>> = {},
@@ -138,9 +137,9 @@ export class BrokerCalls extends Connections implements Component {
   }
 
   /**
-   * Serves a stream, and returns the function that opens it. Each is a gRPC stream, so it
-   * has flow control of its own, and each side notices at once when the other broker dies.
-   * `older` reaches other brokers below `metadata.version` 7.
+   * Registers the handler for a kind of inter-broker stream, and returns a function that opens such
+   * a stream to any broker. Each one is a separate gRPC stream, with its own flow control. `older`
+   * is the fallback that is used while `metadata.version` is below 7.
    */
   defineStream<Head, Request, Response>(
     { name, ...schemas }: Stream<Head, Request, Response>,
@@ -178,8 +177,8 @@ export class BrokerCalls extends Connections implements Component {
   }
 
   /**
-   * Creates a request-response link for a streaming method with its own protobuf messages. The link
-   * has a separate connection to each broker.
+   * Creates a client that sends requests to other brokers over the bidirectional gRPC stream
+   * `method`, and matches the responses to them. It uses a dedicated connection to each broker.
    */
   link<Request, Response>(
     method: Method<Request, Response, 'bidi'>,

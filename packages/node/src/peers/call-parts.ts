@@ -1,4 +1,4 @@
-/** Calls between brokers and their answers on the wire: see `proto/relevo/cluster/v1/coordinators.proto`. */
+/** Encodes and batches the requests and responses between brokers; see `coordinators.proto`. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { MessageStream, Timers } from '@relevo/base/ports';

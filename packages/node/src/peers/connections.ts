@@ -1,7 +1,6 @@
 /**
- * The connections to other brokers, by broker id. They are dialled on first use. They are closed
- * when the broker is fenced or has another address, because they could stay open without ever being
- * answered.
+ * Manages the connections to other brokers, which are opened on first use. A connection is closed
+ * when its broker is fenced or changes its address, since requests on it could otherwise hang.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -11,10 +10,7 @@ import type { FeatureLevels } from '@relevo/controller/features';
 import type { BrokerImage } from '@relevo/controller/image';
 import { openLocalStream } from './local-stream.ts';
 
-/**
- * Limit for the open streams and calls on one shared connection, because a broker accepts only so
- * many on each.
- */
+/** The most concurrent streams and calls on one connection to a broker. Further ones open another connection. */
 const USERS_MAX = 100;
 
 /**

@@ -8,10 +8,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 
 export interface Leaders {
-  /**
-   * Appends a batch at a partition's leader. The leader owns the batch from now on, and changes its
-   * bytes.
-   */
+  /** Appends a batch at a partition's leader. The caller must not reuse the batch, whose bytes may be modified. */
   readonly append: (leader: BrokerId, request: LeaderAppend) => Promise<AppendAnswer>;
   /**
    * Fetches from several partitions of one leader. The answers come in any order, and the caller
@@ -48,15 +45,16 @@ export interface LeaderAppend extends Address {
 }
 
 /**
- * The epochs of a batch's writers, such as MQTT connections. They let the leader refuse the records
- * of a writer that was replaced. See `services/src/relay/writer-epochs.ts`.
+ * Identifies the clients, such as MQTT connections, whose records are in a batch. Each has an
+ * epoch, so that the partition leader can refuse records from a connection that a newer one has
+ * replaced.
  */
 export interface Fence {
   readonly writers: readonly (readonly [id: string, epoch: number])[];
   /**
-   * The last fencing token that the leader has returned, or empty if there is none yet. The leader
-   * refuses the batch unless the token is current. If undefined, the batch fences writers with
-   * older epochs, but is never fenced itself.
+   * The fencing token from the partition leader's last response, or empty if there is none yet. The
+   * leader refuses the batch if the token is outdated. If undefined, the batch skips these checks,
+   * but its epochs still fence older connections.
    */
   readonly guard?: string;
 }
@@ -110,7 +108,7 @@ export interface OffsetLookUp extends Address {
    * The offset to look up. A number means the first record at or after that time, in ms since 1970.
    */
   readonly spec: 'earliest' | 'latest' | number;
-  /** If true and the topic is deleted but restorable, returns its last stable offset, whatever `spec` says. */
+  /** If true, and the topic is deleted but still restorable, the lookup returns its last stable offset. */
   readonly isHidden?: boolean;
   /** If set, `spec` is ignored, and the result is the end offset of this leader epoch, or -1 if unknown. */
   readonly endOfEpoch?: number;

@@ -13,8 +13,8 @@ const WAITING_MAX = 100_000;
 /** Limit for the bytes queued for each other broker, which it has not read yet. */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 /**
- * A stream counts as dead if nothing at all arrives on it until a request times out, provided that
- * the timeout was at least this long.
+ * If a request to a broker times out, and no other response has arrived meanwhile, the stream is
+ * closed as dead. That applies only to requests whose timeout is at least this long.
  */
 const SILENCE_MS = 1_000;
 
@@ -26,11 +26,11 @@ export interface LinkOptions<Request, Response> {
    */
   readonly cancellation?: (id: number) => Request;
   /**
-   * If true, the other broker may pause the stream, and the senders limit their own bytes, so
-   * `QUEUED_BYTES_MAX` does not apply. Default: false.
+   * Turns off the limit on the bytes queued for a broker. Set it if the receiver may pause the
+   * stream, and the callers already limit how much they send. Default: false.
    */
   readonly hasBackPressure?: boolean;
-  /** Called for a message with the id 0, which answers no request. */
+  /** Called when the other broker sends a message that is not a response to any request (its id is 0). */
   readonly onNotice?: () => void;
   readonly onEnd?: (broker: BrokerId, reason: string, unanswered: number) => void;
 }

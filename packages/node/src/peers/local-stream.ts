@@ -1,7 +1,7 @@
 /**
- * A stream whose two ends are on this broker. It keeps the promises of a `MessageStream` of the
- * transport: events come later and in order, and a paused receiver holds its sender back. Messages
- * are not copied.
+ * An in-memory stream for a broker's calls to itself. It behaves like a network stream: messages
+ * arrive asynchronously and in order, and a paused receiver causes back-pressure. Messages are not
+ * copied.
  */
 import type { MessageStream, RpcError, StreamEvents, Timers } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
@@ -41,7 +41,7 @@ export function openLocalStream<Request, Response>(
     () => server?.onDrain?.(),
   );
   const endClient = (error: RpcError | undefined): void => {
-    // Abort the pipe, so that a later `cancel` does not call `client.onEnd` again.
+    // Close the response queue first, so that cancelling the stream later does not end it twice.
     responses.abort(() => undefined);
     client.onEnd(error);
   };
@@ -85,7 +85,7 @@ class Pipe<Message> {
   readonly #onMessage: (message: Message) => void;
   readonly #onDrain: () => void;
   #queue: Message[] = [];
-  /** Called after the last message. */
+  /** The callback that reports the end of the stream, once all queued messages are delivered. */
   #last: (() => void) | undefined;
   #state: 'open' | 'ended' | 'aborted' = 'open';
   #isPaused = false;

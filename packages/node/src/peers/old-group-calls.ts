@@ -1,4 +1,4 @@
-/** Below `metadata.version` 7, each call to the coordinator of a group is a gRPC call of its own. */
+/** The legacy way to call another broker's group coordinator, for `metadata.version` below 7: one gRPC call each. */
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';

@@ -1,6 +1,6 @@
 /**
- * Opens the stream of a queue worker to a leader while `metadata.version` is below 7. The broker
- * does so as an SDK would: anonymously, at the leader's service for clients.
+ * The legacy way to relay a queue worker's stream to a partition leader, for `metadata.version`
+ * below 7. The broker connects to the leader's public gRPC service, as an anonymous client.
  */
 import type {
   LeaderWorkRequest,

@@ -6,14 +6,14 @@ import { nodeName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { ExpectedCluster, Route, Transport } from '@relevo/base/ports';
 
-/** Returns a transport whose calls name the cluster that they are meant for. */
+/** Wraps a transport so that each call carries the expected cluster id, and nodes of other clusters refuse it. */
 export const expectingCluster = (transport: Transport, expected: ExpectedCluster): Transport => ({
   dial: (address) => transport.dial(address, expected),
   listen: (address, routes, name) => transport.listen(address, routes, name),
   probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
 });
 
-/** Returns a transport whose calls name the node that `idAt` expects at their address. */
+/** Wraps a transport so that each call carries the intended node's id, in case stale DNS leads to another node. */
 export const expectingNodes = (
   transport: Transport,
   clusterId: string,

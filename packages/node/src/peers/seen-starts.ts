@@ -1,8 +1,8 @@
 /**
- * Refuses clients that have seen a newer state of this broker's data directory, as after a restore
- * from disk copies, which reuses offsets, epochs and producer ids. Each broker start has a unique
- * id, which the directory stores. Clients send the ids that they know, so a missing id reveals a
- * rollback.
+ * Detects that a broker's data directory was replaced by an older copy, and refuses clients that
+ * have seen the newer data, because offsets, epochs and producer ids will be reused. The directory
+ * stores a unique id for each start of the broker, and clients send the last id that they saw. If
+ * the directory lacks that id, it is an older copy.
  */
 import { isOlderCopy, incarnationAmong } from '@relevo/base/incarnation';
 import { RpcError } from '@relevo/base/ports';
@@ -13,8 +13,8 @@ import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 
 /**
- * After a rollback of the data directory, only these methods return the fatal OLDER_DATA_DIRECTORY.
- * All others return a retriable error, so that the client ends all its calls with that one error.
+ * The only methods that tell a client that the broker's data was replaced by an older copy. Other
+ * methods return a retriable error, so that the client handles this fatal error in a single place.
  */
 const TELLING_PATHS = new Set([
   MetadataService.watchMetadata.path,
@@ -27,8 +27,8 @@ export interface SeenStartsDeps {
 }
 
 export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStartsDeps): Route {
-  // Always allow logins: a client must log in before a metadata call can tell it that the data was
-  // rolled back.
+  // Never refuse a login. Even if this broker's data was replaced by an older copy, the client must
+  // log in before a metadata request can tell it so.
   if (route.method.path === LoginService.authenticate.path) return route;
   const { directoryId, incarnations } = directory;
   return {
@@ -36,9 +36,9 @@ export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStart
     admit: (context) => {
       const seen = incarnationAmong(context.seenStarts ?? '', directoryId);
       if (!isOlderCopy(incarnations, seen)) return route.admit?.(context) ?? context;
-      // The error is fatal only if the controller has accepted this broker, which shows that the
-      // whole cluster was rolled back. A single broker with an outdated data directory cannot
-      // register.
+      // This broker's data is older than what the client has seen. That is fatal for the client
+      // only if the whole cluster was rolled back. It was if this broker could register, because an
+      // up-to-date controller would have refused it.
       const isRegistered = [...image().brokers.values()].some(
         ({ incarnationId }) => incarnationId === incarnations.at(-1),
       );

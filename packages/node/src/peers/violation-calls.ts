@@ -1,4 +1,4 @@
-/** Asks a broker who has sent it records that do not fit the schemas of a topic. */
+/** Asks a broker which producers have sent it records that violate a topic's schemas. */
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';

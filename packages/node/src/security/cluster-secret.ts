@@ -22,8 +22,8 @@ export class SecretError extends Error {
 }
 
 /**
- * Parses the bytes of a secret file. Other encodings are tried only if UTF-8 yields no valid
- * secrets, because running nodes have read the same file as UTF-8.
+ * Parses the bytes of a secret file. UTF-8 is tried first even if the file looks like UTF-16,
+ * because nodes that are already running have read it as UTF-8, and all must get the same secret.
  */
 export function secretsIn(
   bytes: Uint8Array,
@@ -47,7 +47,7 @@ export function secretsIn(
 
 /**
  * Parses the text of a secret file: one secret per line; empty lines and lines starting with # are
- * ignored. With `hasHistory`, it may have any number of earlier secrets.
+ * ignored. At most two secrets are allowed, unless `hasHistory` is set.
  */
 export function secretsOf(
   text: string,

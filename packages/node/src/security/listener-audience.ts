@@ -9,7 +9,7 @@ import { clientListeners, insecureListeners } from '../config/listener-security.
 import type { NodeConfig } from '../config/node-config.ts';
 import { namesIn } from '../config/security-config.ts';
 
-/** The routes of a listener, from all routes of the node. */
+/** Returns the routes for one listener. Internal routes refuse callers on a listener that is only for clients. */
 export function routesOn(
   listener: string,
   config: NodeConfig,
@@ -40,7 +40,7 @@ export function routesOn(
 
 const LOOPBACK = /^(127\.\d+\.\d+\.\d+|localhost|\[::1\]):\d+$/;
 
-/** Logs who can call the cluster's own services and, if anybody can, what to do about it. */
+/** Logs how the internal services (replication, controllers) are protected, and warns if they are open to all. */
 export function logAudience(config: NodeConfig, hasSecret: boolean, logger: Logger): void {
   for (const { listener, address } of config['listener.grpc']) {
     if (!config['cluster.listener.names'].includes(listener)) continue;

@@ -134,7 +134,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   readonly #events: StreamEvents<In>;
   readonly #deps: MemberChannelDeps;
   readonly #options: MemberChannelOptions;
-  /** The deadline of a unary call. */
+  /** The timeout in ms, if this is a unary call. */
   readonly #leftMs: number;
   readonly #path: string;
   readonly #nonce: Uint8Array;
@@ -317,8 +317,8 @@ class MemberStream<Out, In> implements MessageStream<Out> {
       this.#flush();
       return;
     }
-    // A unary or server-stream call has exactly one request, which was held back during the
-    // handshake.
+    // Resend the call without authentication. It is unary or server-streaming, so exactly one
+    // request was buffered during the failed handshake.
     const [request] = this.#waiting;
     if (request === undefined) throw new RangeError(`${path} needs one request`);
     this.#drop();

@@ -35,9 +35,8 @@ import type { Encounter } from './handshake.ts';
 /** Timeout of the handshake: a caller that has not authenticated by then is disconnected. */
 const HANDSHAKE_MS = 5000;
 /**
- * Limit for handshakes in progress; a cluster has a few per node. Above the limit the oldest is
- * cancelled, so a real node, which needs one round trip, is not kept out by callers that send
- * nothing.
+ * Limit for concurrent authentication handshakes of nodes. At the limit, the oldest is cancelled
+ * instead of refusing the newest, so that idle connections cannot lock out real nodes.
  */
 const PENDING_MAX = 2000;
 
@@ -49,7 +48,7 @@ const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => by
 /** Returns the path at which a cluster method is called with the authentication handshake. */
 export const memberPath = (path: string): string => path.replace(/^\/relevo\./, '/relevo.member.');
 
-/** A method whose messages stay encoded. */
+/** Describes an RPC method whose requests and responses are passed as raw bytes. */
 export const rawMethod = <Kind extends MethodKind>(
   path: string,
   kind: Kind,
@@ -62,8 +61,8 @@ export const rawMethod = <Kind extends MethodKind>(
 });
 
 /**
- * A function that encodes a response straight into the transport's memory. That matters because
- * replication sends most of a broker's bytes.
+ * A response, as a function that encodes it directly into the transport's buffer. That saves a copy
+ * of all replicated data.
  */
 type Response = (allocate?: Allocate) => Uint8Array;
 
@@ -274,7 +273,7 @@ export class MemberRoutes {
           'cluster.id or the addresses of the controllers',
       );
     }
-    // The node id may be our own: a broker also calls the controller in its own process.
+    // Do not reject our own node id: a broker also calls the controller in its own process.
     if (hello.nodeId < 0 || hello.nonce.length !== NONCE_BYTES) {
       return refuse(`invalid node id ${hello.nodeId}, or nonce of ${hello.nonce.length} bytes`);
     }

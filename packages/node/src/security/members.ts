@@ -27,7 +27,7 @@ import { MemberRoutes } from './member-routes.ts';
 import { limitedLogger } from '@relevo/base/limited-logger';
 import { SecretTroubles } from './secret-troubles.ts';
 
-/** How often the other nodes are polled while authentication is not required yet. */
+/** With `cluster.auth.required: auto`, how often this node checks whether all others have the cluster secret. */
 const ASK_EVERY_MS = 1000;
 const ASK_TIMEOUT_MS = 500;
 
@@ -49,7 +49,7 @@ export interface MembersOptions {
   readonly clusterId: string;
   /** One or two cluster secrets. This node authenticates itself with the first. */
   readonly secrets: readonly Uint8Array[];
-  /** Whether callers must authenticate. With `auto`, they must as soon as all other nodes do. */
+  /** Whether other nodes must prove that they know the cluster secret. `auto`: only once all nodes have it. */
   readonly required: boolean | 'auto';
 }
 
@@ -102,12 +102,12 @@ export class Members {
     return this.#required;
   }
 
-  /** Which nodes have a different secret, for operators; undefined: none that we know of. */
+  /** A message for operators that names the nodes with a different cluster secret; undefined if none is known. */
   get trouble(): string | undefined {
     return this.#troubles.current;
   }
 
-  /** The routes of the node, with those of cluster services protected. */
+  /** Wraps the routes of internal services, so that their callers must prove that they know the cluster secret. */
   guard(routes: readonly Route[]): readonly Route[] {
     const ping = route(MembersService.ping, () => Promise.resolve({}));
     return this.#routes.guard([...routes, ping]);

@@ -1,6 +1,6 @@
 /**
- * What a node that is only a controller answers to calls for brokers. Stale DNS can lead a client
- * here. It would take a missing call for an old version and give up, so it is told to try again.
+ * Makes a controller-only node answer requests meant for brokers, which stale DNS can send here,
+ * with a retriable error. On UNIMPLEMENTED, a client would assume an outdated broker and give up.
  */
 import { route, RpcError } from '@relevo/base/ports';
 import type { Method, Route } from '@relevo/base/ports';
@@ -12,7 +12,7 @@ import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 
 const SERVICES = [ProduceService, FetchService, GroupsService, QueuesService, TransactionsService];
 
-/** Returns routes that refuse the calls of producers and consumers, except those that are `served`. */
+/** Returns a route that fails with UNAVAILABLE for each producer and consumer method that `served` lacks. */
 export function refusalsOfBrokerCalls(nodeId: number, served: readonly Route[]): Route[] {
   const paths = new Set(served.map(({ method }) => method.path));
   const refuse = (): never => {

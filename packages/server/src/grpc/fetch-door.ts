@@ -114,7 +114,8 @@ export class FetchDoor {
           endIfDone();
         };
         const cancel = this.#deps.fetches.fetch(caller, { upTo, ...request }, answer, outlet);
-        // `fetch` may have answered the request synchronously, leaving nothing to cancel.
+        // Keep the cancel function only if the fetch is still pending: it may have completed at
+        // once.
         if (underWay.has(request)) cancels.set(request, cancel);
         if (underWay.size >= FETCHES_PER_STREAM_MAX) stream.pause();
       },
@@ -130,7 +131,7 @@ export class FetchDoor {
     };
   }
 
-  /** The ids of the brokers' current runs. Clients get them with the records, to detect a later data rollback. */
+  /** Lists the id of each broker's latest start. Clients send these back, which reveals rolled-back disks. */
   #starts(caller: Caller): string {
     const brokers = this.#deps.topics.brokers(caller);
     return brokers.map(({ start }) => start).join(' ');

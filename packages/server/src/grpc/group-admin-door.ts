@@ -113,7 +113,7 @@ const memberMessage = ({
     instanceId,
     rack,
     disconnected,
-    // Whole milliseconds on the wire.
+    // Round the duration, because the protobuf field is an integer.
     silentMs: Math.round(silentMs),
     subscription: groupSubscription(subscription),
     owned: assignment(owned),

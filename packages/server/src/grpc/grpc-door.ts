@@ -22,7 +22,7 @@ import type { ProduceDoorDeps } from './produce-door.ts';
 import { securityRoutes } from './security-door.ts';
 import { UnadvertisedNames } from './unadvertised-names.ts';
 
-/** Metadata and admin services, on every node. */
+/** Creates the gRPC services for metadata and administration, which both brokers and controllers serve. */
 export function metadataOverGrpc(
   config: NodeConfig,
   deps: NodeDeps &

@@ -25,7 +25,7 @@ import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
 
 /** The longest wait for a byte quota. A call that would have to wait longer is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
-/** The services and methods for operators, which work while the cluster waits for its restore. */
+/** The only gRPC methods that are allowed while a new cluster waits to be restored from a backup. */
 const BEFORE_RESTORE: readonly RegExp[] = [
   /\.(Backups|Balancer|Metadata|Moves|Security)\//,
   /\.(Admin|Mirrors)\/(Describe|List)/,
@@ -84,7 +84,8 @@ class Guard {
           kind: 'unary',
           admit,
           handler: (request, context) => {
-            // Check the login again: the request may come long after the headers that admitted it.
+            // The login was checked when the headers arrived. Check again, as the body may come
+            // much later.
             this.#deps.sessions.check(this.#loginOf(context));
             const quota = BYTE_QUOTAS.get(path);
             if (quota !== undefined)
@@ -141,8 +142,8 @@ class Guard {
   ): StreamEvents<unknown> {
     const login = this.#loginOf(admitted);
     const session = this.#deps.sessions.open(login, (reason) => {
-      // An expired token ends the stream with UNAVAILABLE instead of a revocation, so that a queue
-      // worker reconnects with its next token and keeps its jobs.
+      // If the client's token has merely expired, end the stream with the retriable UNAVAILABLE. A
+      // queue worker then reconnects with a new token, and keeps the records that it has locked.
       const hasExpired =
         login.expiresMs !== undefined && reason.code === 'SASL_AUTHENTICATION_FAILED';
       stream.cancel(

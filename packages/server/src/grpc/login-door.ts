@@ -1,4 +1,4 @@
-/** How the callers of one gRPC listener log in: with a certificate, a header, or the ticket of `Login.Authenticate`. */
+/** Authenticates gRPC clients: by TLS certificate, `authorization` header, or a ticket from a SASL login. */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';

@@ -37,7 +37,8 @@ export class ProduceDoor {
           grpcCaller(context),
           request.producerId,
           request.producerEpoch,
-          // Clients that fill in every field send 0 for "no id".
+          // Treat 0 as absent: some clients send protobuf's default value instead of omitting the
+          // field.
           request.formerProducerId || undefined,
         );
         return initProducerIdResponse({ producerId: id, producerEpoch: epoch });

@@ -19,7 +19,7 @@ export class ProduceStream {
     this.#stream = stream;
   }
 
-  /** Counts a request that has arrived as in flight, until `settle`. */
+  /** Counts a new produce request as unanswered. Call `settle` when it is complete. */
   took(): void {
     this.#inFlight += 1;
   }

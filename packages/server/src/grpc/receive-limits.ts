@@ -11,8 +11,8 @@ import { FETCH_BYTES_MAX } from '@relevo/services/core/fetches';
 import { receiveAdvice } from '@relevo/services/core/request-limits';
 
 /**
- * The largest message that the first SDK release can receive. That release is recognized by fetches
- * without an isolation level.
+ * The largest gRPC message that the first release of the SDK accepts. That release does not report
+ * its limit, but can be recognized because its fetches have no isolation level.
  */
 const FIRST_SDK_BYTES_MAX = EARLIER_BATCH_BYTES_MAX + 64 * 1024;
 /**

@@ -117,8 +117,8 @@ export class ThrottledStream implements MessageStream<unknown> {
   }
 
   /**
-   * Pauses or resumes reading from the stream. A queue worker that only waits for its quota is
-   * still read from, so that it can acknowledge jobs and renew their locks.
+   * Pauses or resumes reading from the client's stream. Exceeding a quota pauses only producers: a
+   * throttled queue worker must still be able to acknowledge records and renew their locks.
    */
   #review(): void {
     const isPaused =

@@ -63,7 +63,7 @@ export class UnadvertisedNames {
   }
 }
 
-/** Whether `name` is a Kubernetes service in the pod's namespace, so that its clients can resolve `pod` too. */
+/** Whether the address `name` looks like a Kubernetes Service in the same namespace as the address `pod`. */
 function isServiceBeside(pod: string, name: string): boolean {
   const domain = kubernetesDomainOf(pod)?.split('.');
   if (domain === undefined || !hasHostName(name)) return false;

@@ -1,4 +1,4 @@
-/** Gives `@relevo/mirrors` the services of this broker, through the interfaces that it declares. */
+/** Wires up mirrors (replication from other clusters) by adapting this broker's services to `@relevo/mirrors`. */
 import { NO_MEMBER } from '@relevo/groups/group-service';
 import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
 import type { LogOffsets } from '@relevo/groups/log-offsets';

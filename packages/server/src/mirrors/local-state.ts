@@ -1,4 +1,4 @@
-/** Gives mirrors access to the coordinators of this broker, and to the settings of queues. */
+/** Lets mirrors read and write this cluster's coordinator state, such as group offsets, and its queue settings. */
 import { defined } from '@relevo/base/assert';
 import type { Actor } from '@relevo/base/rights';
 import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
@@ -68,7 +68,7 @@ export function localState(deps: Deps): CreateMirrorsDeps['localState'] {
   };
 }
 
-/** Returns the user whose rights apply to an imported queue's dead letters. Reuses the local entry if it matches. */
+/** For a queue that a mirror has copied, returns the user with whose permissions its dead letters are written. */
 function ownerOf(
   { image, access }: Deps,
   { group, settings, owner: user }: Entry<'settings'>,

@@ -1,7 +1,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Groups } from '@relevo/node/coordinators/groups';
 
-/** Removes the members of the selected consumer groups that read these topics. After a rejection, it can be repeated. */
+/** Removes from the selected consumer groups all members that subscribe to any of `topics`. Safe to retry. */
 export async function removeReaders(
   groups: Groups,
   topics: ReadonlySet<string>,

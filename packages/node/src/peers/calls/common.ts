@@ -16,9 +16,8 @@ import {
 import type { Fields, Schema } from './schema.ts';
 
 /**
- * The client that asks for an operation. A door (protocol front end) makes one per connection or
- * stream, and passes it as the first argument of every service. Work that continues at another
- * broker carries it there.
+ * Identifies the client of a request. The protocol front ends create one per connection or stream,
+ * and pass it to every service. It is sent along when a request is forwarded to another broker.
  */
 export interface Caller extends Partial<CallHold> {
   readonly principal: Principal;
@@ -41,8 +40,8 @@ export interface Caller extends Partial<CallHold> {
   /** True if the client does not know THROTTLING_QUOTA_EXCEEDED, and is made to wait instead. */
   readonly waitsForQuota?: boolean;
   /**
-   * Tells when the request arrived, and whether its client still waits. Set for a single request
-   * that may change metadata, and not passed on to other brokers.
+   * Tells when an admin request arrived, and whether its client still waits, so that a delayed
+   * request cannot undo a later change. This field is not sent to other brokers.
    */
   readonly arrival?: (() => Arrival) | undefined;
 }

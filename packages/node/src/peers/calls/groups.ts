@@ -36,13 +36,13 @@ import type { KindRequest, Kinds, ShardCall } from './shard-call.ts';
  * group and the member; later calls may leave both empty.
  */
 export interface MemberCall {
-  /** Pairs the call with its answer. Must not be 0, which marks the coordinator's own notices. */
+  /** Pairs the request with its response. 0 is reserved for messages that the coordinator sends unasked. */
   readonly correlationId: number;
   readonly heartbeat?: Omit<ConsumerHeartbeat, 'caller'>;
   readonly commit?: CommitOffsets;
   /**
-   * Renews the sessions of several members of one client, in place of `heartbeat` and `commit`.
-   * Brokers do not send it.
+   * Renews the sessions of several group members of one client at once. If set, `heartbeat` and
+   * `commit` are absent. Only clients send this field, never other brokers.
    */
   readonly renewal?: readonly MemberInEpoch[];
 }
@@ -216,8 +216,8 @@ export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('c
 } satisfies Kinds<PassedOnCalls>);
 
 /**
- * Declares the calls to the coordinators of `__consumer_offsets`, because the class `Coordinators`
- * requires that. It is empty: brokers reach group coordinators through `CALL_GROUP` instead.
+ * An empty table of inter-broker calls, which exists only because `Coordinators` requires one.
+ * Requests to another broker's group coordinator use the separate call `CALL_GROUP`.
  */
 export const GROUP_SHARDS: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
 

@@ -21,7 +21,7 @@ import type { Call, Stream } from './schema.ts';
 export interface ClusterEvent {
   readonly kind: EventKind;
   readonly broker: number;
-  /** The first topic that the event concerns. */
+  /** The topic that the event is about. If there are several, this is the first. */
   readonly topic?: string | undefined;
   readonly timeMs: number;
   lastMs: number;
@@ -166,8 +166,8 @@ export const OVERVIEW_DISKS: Call<undefined, ResourceUse> = {
 const lag = { lag: number, maxLag: optional(number), lagMs: number };
 
 /**
- * Asks a broker for the lag of the group that the request names. Without a name, it returns all its
- * groups, without their histories.
+ * Asks a broker for one group's current and past lag. Without a group name, the broker returns only
+ * the current lag, but of all groups that it coordinates.
  */
 export const OVERVIEW_LAGS: Call<string | undefined, readonly GroupLag[]> = {
   name: 'overview.lags',

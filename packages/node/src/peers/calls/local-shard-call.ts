@@ -1,4 +1,4 @@
-/** Declares an empty set of inter-broker JSON calls, for coordinators that have their own protobuf methods. */
+/** A placeholder for coordinators that other brokers call through protobuf methods, and not through JSON calls. */
 import type { CallTable } from '@relevo/coordination/shard';
 import { callByKind } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';

@@ -34,7 +34,7 @@ export interface LoggedMessage extends Message, Source {
   readonly size: number;
 }
 
-/** Where a message is in the log. */
+/** The topic, partition and offset at which an MQTT message is stored. */
 export interface Source {
   readonly topic: string;
   /** The partition, as `TOPIC_ID/NUMBER`. */

@@ -35,8 +35,9 @@ export interface ShareMember {
 
 export interface AcquireRequest extends ShareMember {
   /**
-   * Partitions that this broker leads, in levels of priority, highest first. A level is used only when those before it
-   * have nothing more. The partitions of one level take turns. Without priorities: `[partitions]`.
+   * The partitions to acquire records from, grouped by priority, highest first. A group is read
+   * only when all earlier groups have no more records. Within a group, the partitions take turns.
+   * Without priorities, there is a single group.
    */
   readonly partitions: readonly (readonly PartitionAddress[])[];
   /** The most records to acquire from all partitions together; at least 1. */
@@ -46,18 +47,16 @@ export interface AcquireRequest extends ShareMember {
    * larger.
    */
   readonly maxBytes: number;
-  /**
-   * Whether `maxRecords` is a hard limit. If not, the last batch is acquired to its end (KIP-1206).
-   */
+  /** Whether `maxRecords` is a hard limit. If not, it may be exceeded to finish a record batch (KIP-1206). */
   readonly isStrict: boolean;
-  /** How long to wait if nothing is available. Loading state and reading from disk can take longer. */
+  /** How long to wait if no records are available. It is not a deadline: slow disk reads can exceed it. */
   readonly maxWaitMs: number;
 }
 
 export interface AcquireOutcome {
   /**
-   * The results of the partitions that have records or a refusal, each once, in order of priority.
-   * A refusal ends the wait for records.
+   * One result for each partition that has returned records or an error, in order of priority.
+   * After an error, the request returns without waiting for records.
    */
   readonly partitions: readonly (AcquiredRecords | AcquireRefusal)[];
   /** How long the locks on the acquired records last, from now. */
@@ -66,7 +65,7 @@ export interface AcquireOutcome {
 
 export interface AcquiredRecords {
   readonly kind: 'acquired';
-  /** The partition of the records, as the same object that the request has. */
+  /** The partition that the records are from. It is the same object (`===`) as in the request. */
   readonly at: PartitionAddress;
   /**
    * Valid record batches, in order of offset; do not change their bytes. They can contain records outside `ranges`,
@@ -76,8 +75,8 @@ export interface AcquiredRecords {
   /** The size of `batches` without compression. Older brokers do not send it. */
   readonly plainBytes?: number;
   /**
-   * The acquired offset ranges, in order; never empty. Each offset is a record in `batches`: no
-   * gap, marker or aborted record.
+   * The acquired offset ranges, in order; never empty. They cover only deliverable records in
+   * `batches`, and exclude compacted offsets, transaction markers and aborted records.
    */
   readonly ranges: readonly AcquiredRange[];
 }
@@ -123,12 +122,12 @@ export interface SharePartitionDescription extends PartitionAddress {
   readonly startOffset: number;
   readonly leaderEpoch: number;
   /**
-   * The number of unfinished offsets below the high watermark, including held and delayed jobs; -1
-   * if the leader did not answer.
+   * The number of offsets that the share group has yet to process, including records that are
+   * locked by a member or scheduled for later; -1 if the leader did not answer.
    */
   readonly lag: number;
   readonly held: number;
-  /** The number of delayed jobs, counting only those that the leader has come across so far. */
+  /** The number of records that are scheduled for later delivery, among those that the leader has read so far. */
   readonly delayed: number;
 }
 

@@ -37,10 +37,10 @@ export interface Deletion extends ClientPartition {
   readonly before: number;
 }
 
-/** A partition in a request. */
+/** A partition as a client's request names it, which need not exist. */
 export type ClientPartition = PartitionAddress & TopicRef;
 
-/** A topic in a request. It may not exist. */
+/** A topic as a client's request names it, which need not exist. */
 export interface TopicRef {
   /** The topic's id; empty if the client has sent a name that no topic has. */
   readonly topicId: string;

@@ -1,14 +1,14 @@
 /**
- * Schemas for the JSON between brokers. The compiler checks each schema against its type, field by
- * field. The surface list, a record of the released interfaces, catches incompatible changes.
+ * Schemas that validate the JSON messages between brokers. The compiler checks each schema against
+ * its TypeScript type, and a test compares it with released versions to catch incompatible changes.
  *
- * Values are checked in place, because some calls carry thousands of records. Unknown fields stay:
- * a newer broker sent them.
+ * Values are validated without copying, because some calls carry thousands of records. Unknown
+ * fields are kept, because a newer broker may send them.
  */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 
-/** A type as JSON has it: without brands and functions, and with no difference between absent and undefined. */
+/** Maps a type to its shape after a trip through JSON: branded numbers become plain, and functions are dropped. */
 type Wire<Value> = Value extends Uint8Array
   ? Uint8Array
   : Value extends number
@@ -126,7 +126,7 @@ const scalar = (name: string, accepts: (value: unknown) => boolean): AnySchema =
 });
 
 export const string: Checker<string> = scalar('a string', (value) => typeof value === 'string');
-/** The schema of a finite number. JSON turns NaN and Infinity into null, which is refused. */
+/** The schema of a number. NaN and Infinity fail it, because JSON turns them into null. */
 export const number: Checker<number> = scalar('a number', (value) => typeof value === 'number');
 export const boolean: Checker<boolean> = scalar('a boolean', (value) => typeof value === 'boolean');
 export const bytes: Checker<Uint8Array> = scalar('bytes', (value) => value instanceof Uint8Array);
@@ -189,9 +189,9 @@ export function object<const Of extends Readonly<Record<string, AnySchema>> | re
       return undefined;
     },
     describe(path) {
-      // These lines are compared with those of the last release. All required fields share one
-      // line, so that a new required field changes it and is reported as incompatible: older
-      // brokers would not send that field.
+      // A compatibility test fails if a line of this description has changed since the last
+      // release. All required fields are listed on one line, so that adding a required field fails
+      // that test: older brokers would not send the field.
       const required = entries.flatMap(([key, field]) => (field.validate(undefined) ? key : []));
       const lines = entries.flatMap(([key, field]) => field.describe(`${path}.${key}`));
       return [`${path}: {${required.toSorted().join()}}`, ...lines];

@@ -21,10 +21,7 @@ export interface Filter {
 
 export interface Skipped {
   readonly partition: number;
-  /**
-   * The first skipped offset; `to` is the offset after the last. Both are missing if the offsets
-   * are not known.
-   */
+  /** The search has skipped the offsets from `from` up to, but excluding, `to`. Both are absent if unknown. */
   readonly from?: number | undefined;
   readonly to?: number | undefined;
   readonly reason: 'aborted' | 'afterEndTime' | 'deleted' | 'openTransaction' | 'unavailable';
@@ -63,10 +60,7 @@ export interface Found {
   scannedBytes: number;
   celErrors: number;
   celError?: string | undefined;
-  /**
-   * The number of records that could not be decoded. Missing if an older broker has answered, which
-   * ignores `decodeAs` and `filter.field`.
-   */
+  /** The number of records that could not be decoded. Absent if the broker is too old to decode records. */
   decodeErrors?: number | undefined;
   decodeError?: string | undefined;
 }

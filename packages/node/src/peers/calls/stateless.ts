@@ -16,8 +16,8 @@ export interface Span extends Committed {
 }
 
 /**
- * A group's committed offset (`from`) and the time of the commit, which distinguishes it from the
- * same offset after a reset. Both are -1 if nothing is committed.
+ * A group's committed offset (`from`), and the time of that commit. The time reveals if the group
+ * was later reset to the same offset. Both are -1 if nothing is committed.
  */
 export interface Committed {
   readonly partition: number;
@@ -26,8 +26,8 @@ export interface Committed {
 }
 
 /**
- * The offset ranges that an HTTP consumer has received in one request (a "take"). Within its group,
- * they are leased to that consumer until they are committed.
+ * The offset ranges that an HTTP consumer has received in one request. They are leased to it, so
+ * that other consumers of its group do not get them while it processes them.
  */
 export interface Taken extends InGroup {
   readonly id: string;
