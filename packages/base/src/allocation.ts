@@ -1,4 +1,4 @@
-/** Uses Node's allocation without zeroing if available, which is several times faster for small messages. */
+/** Allocates byte arrays. On Node.js they are not zeroed, which is several times faster for small messages. */
 const host = globalThis as unknown as {
   readonly Buffer?: { allocUnsafe(length: number): Uint8Array };
 };

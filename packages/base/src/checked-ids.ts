@@ -3,7 +3,7 @@ import { ApiError } from './errors.ts';
 import { brokerId, uuid } from './ids.ts';
 import type { BrokerId, Uuid } from './ids.ts';
 
-/** Throws INVALID_REQUEST. */
+/** Validates a topic id from a client's request. Throws INVALID_REQUEST if it is malformed. */
 export function checkedUuid(text: string): Uuid {
   try {
     return uuid(text);
@@ -12,7 +12,7 @@ export function checkedUuid(text: string): Uuid {
   }
 }
 
-/** Throws INVALID_REPLICA_ASSIGNMENT. */
+/** Validates a broker id from a client's request. Throws INVALID_REPLICA_ASSIGNMENT if it is invalid. */
 export function checkedBrokerId(id: number): BrokerId {
   if (Number.isInteger(id) && id >= 0) return brokerId(id);
   throw new ApiError('INVALID_REPLICA_ASSIGNMENT', `${id} is not a broker id`);

@@ -1,7 +1,7 @@
 /**
- * Decides how long a server keeps the connection of a caller that answers no pings. A process with a
- * blocked event loop looks like a lost machine, so a call that holds a session or a lock keeps the
- * connection for as long as that lasts. The connection of a killed process is reset, and needs no timeout.
+ * Decides how long a server keeps the connection of a client that answers no pings. The client may
+ * be gone, or its event loop may just be blocked. So a call that holds a session or a lock keeps
+ * the connection open until that session or lock would time out.
  */
 import { RpcError } from './ports.ts';
 import type { CallHold } from './ports.ts';
@@ -15,7 +15,7 @@ export class ConnectionHolds {
   readonly #holdsMs = new Map<Call, number>();
   #isSilent = false;
 
-  /** Creates the `CallHold` of a call. It takes a getter, because the call object does not exist yet. */
+  /** Creates the handle with which a call keeps its connection open despite missed pings. `find` returns the call. */
   of(find: () => Call | undefined): CallHold {
     return {
       allowSilence: (ms) => {
@@ -32,15 +32,15 @@ export class ConnectionHolds {
     this.#holdsMs.delete(call);
   }
 
-  /** The caller has answered a ping. */
+  /** Records that the client has answered a ping. */
   heard(): void {
     this.#isSilent = false;
   }
 
   /**
-   * Returns whether to keep a connection whose client has not answered pings for `silentMs`: true
-   * if any call allows a longer silence. In that case, calls whose allowed silence is over are
-   * cancelled.
+   * Returns whether to keep a connection whose client has not answered pings for `silentMs`. Each
+   * call can set its own limit for that time. While at least one call is within its limit, the
+   * connection stays, and only the calls that are over their limit are cancelled.
    */
   outlast(silentMs: number): boolean {
     this.#isSilent = true;

@@ -1,6 +1,6 @@
 /**
- * Deadlines that are often put off, such as sessions that every heartbeat renews. To put one off
- * takes constant time: the heap keeps the earlier time, and the deadline moves when that is due.
+ * A priority queue for deadlines that are often postponed, such as session timeouts. Postponing
+ * takes constant time, because the heap entry is updated only when its old time is reached.
  */
 interface Deadline {
   atMs: number;
@@ -56,7 +56,7 @@ export class DeadlineQueue<Key> {
     this.#heap.length = 0;
   }
 
-  /** When to call `take` next. That may be before the first deadline, but is never after it. */
+  /** Returns when to check for expired deadlines next. The time can be too early, but never too late. */
   nextMs(): number | undefined {
     for (let top = this.#heap[0]; top !== undefined; top = this.#heap[0]) {
       if (this.#deadlines.get(top.key)?.queuedMs === top.atMs) return top.atMs;

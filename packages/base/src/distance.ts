@@ -1,6 +1,6 @@
-/** Fits the timeouts between nodes to the distance between them. */
+/** Lengthens the timeouts between nodes for clusters with a high network round-trip time. */
 
-/** The first answer on a new connection needs TCP, TLS, HTTP/2 and the cluster's handshake. */
+/** The round trips until a new connection's first response, including the TCP, TLS and login handshakes. */
 const FIRST_ANSWER_ROUND_TRIPS = 7;
 
 export interface DistanceDeps {
@@ -8,6 +8,6 @@ export interface DistanceDeps {
   readonly roundTripMs?: number;
 }
 
-/** Extends a timeout that suits a single site by the time needed to connect to the farthest node. */
+/** Adds to a timeout the network time that is needed to open a connection to the farthest node. */
 export const overDistance = ({ roundTripMs = 0 }: DistanceDeps, timeoutMs: number): number =>
   timeoutMs + FIRST_ANSWER_ROUND_TRIPS * roundTripMs;

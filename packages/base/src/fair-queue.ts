@@ -1,14 +1,16 @@
 /**
- * A queue that shares time equally among the owners of its items (start-time fair queueing). Owners form a
- * tree: an item's path names one on each level, and each owner divides its share among those below it.
+ * A queue that shares processing time equally among the owners of its items, such as users
+ * (start-time fair queueing). Owners can be nested: with paths like [user, client id], each user's
+ * share is divided among that user's client ids.
  *
- * Each owner has a virtual time, to which the cost of its items is added. The one with the lowest is served. An owner
- * that had nothing queued starts at the time of the last one served, so it comes next, but cannot save up.
+ * Each owner has a virtual time, which grows by the cost of each of its items. The owner with the
+ * lowest virtual time is served next. An owner that was idle starts at the virtual time of the
+ * owner served last, so being idle earns no credit.
  */
 import { DeadlineQueue } from './deadline-queue.ts';
 import { Fifo } from './fifo.ts';
 
-/** Caps how long one slow item delays its owner's next items. It may have been slow only due to a GC pause. */
+/** The longest that a client is made to wait for having had one slow item. The cause may just be a GC pause. */
 const PENALTY_MAX_MS = 500;
 
 interface Owner<Item> {
@@ -21,7 +23,7 @@ interface Owner<Item> {
 
 export class FairQueue<Item> {
   readonly #items = new Fifo<Item>();
-  /** The owners by name. An idle one is kept until its next turn, so a short pause does not reset its used time. */
+  /** The sub-queues, such as one per user. An empty one stays until its next turn, to remember the time it used. */
   readonly #owners = new Map<string, Owner<Item>>();
   readonly #order = new DeadlineQueue<Owner<Item>>((one, other) => one.arrival < other.arrival);
   #arrivals = 0;
@@ -33,7 +35,7 @@ export class FairQueue<Item> {
     return this.#size;
   }
 
-  /** All paths must have the same length. Items with the same path keep their order. */
+  /** Queues an item under a path such as [user, client id]. All paths must have the same length. */
   push([name, ...rest]: readonly string[], item: Item): void {
     this.#size++;
     if (name === undefined) this.#items.push(item);
@@ -55,15 +57,15 @@ export class FairQueue<Item> {
     return this.#items.shift();
   }
 
-  /** Adds the processing time of the item that `shift` last returned to the time that its owner has used. */
+  /** Charges the processing time of the last dequeued item to its owner, such as the user who sent it. */
   charge(costMs: number): void {
     const owner = this.#served;
     if (owner === undefined) return;
     const chargedMs = Math.min(costMs, PENALTY_MAX_MS / this.#owners.size);
     owner.virtualMs += chargedMs;
     this.#order.set(owner, owner.virtualMs);
-    // New owners start at the queue's virtual time, so they are served first. Advance that time, or
-    // a steady flow of new owners would starve the existing ones.
+    // A new owner of items (such as a user) starts at `#virtualMs`, and the lowest virtual time is
+    // served first. Advance `#virtualMs`, or a steady flow of new owners would starve the others.
     if (owner.isNew) this.#virtualMs += chargedMs / (this.#size + 1);
     owner.isNew = false;
     owner.queue.charge(costMs);

@@ -1,4 +1,4 @@
-/** `host:port` or `[IPv6 address]:port`. */
+/** Network addresses of the form `host:port` or `[IPv6 address]:port`. */
 const HOST_PORT = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s/:[\]]+)):(\d{1,5})$/;
 const PORT_MAX = 65_535;
 

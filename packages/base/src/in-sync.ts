@@ -1,4 +1,4 @@
-/** The rule for enough in-sync replicas. Leaders use it for acks=all, and the controller for eligible leaders. */
+/** Decides whether a partition has enough in-sync replicas, for example to accept writes with acks=all. */
 import type { BrokerId } from './ids.ts';
 
 export interface RackRule {

@@ -5,7 +5,7 @@
  */
 import type { Uuid } from './ids.ts';
 
-/** `12.QmFzZTY0dXJs…`: the 12th start. */
+/** Identifies one run of a broker: a start counter and a random id, such as `12.QmFzZTY0dXJs…`. */
 export type Incarnation = string & { readonly __brand: 'Incarnation' };
 
 const SHAPE = /^([1-9]\d{0,14})\.([A-Za-z0-9_-]{22})$/;
@@ -13,7 +13,7 @@ const SHAPE = /^([1-9]\d{0,14})\.([A-Za-z0-9_-]{22})$/;
 export const makeIncarnation = (number: number, id: Uuid): Incarnation =>
   `${number}.${id}` as Incarnation;
 
-/** Throws a RangeError for any other text. */
+/** Validates the id of a broker run, `<number>.<22-character id>`. Throws a RangeError if it is malformed. */
 export function parseIncarnation(text: string): Incarnation {
   if (!SHAPE.test(text))
     throw new RangeError(
@@ -22,15 +22,16 @@ export function parseIncarnation(text: string): Incarnation {
   return text as Incarnation;
 }
 
-/** Undefined if the text is not an incarnation, for example one written by an older version. */
+/** Returns the start counter in the id of a broker run (12 for `12.QmFz…`), or undefined for other formats. */
 export function numberOfStart(incarnation: string): number | undefined {
   const number = SHAPE.exec(incarnation)?.[1];
   return number === undefined ? undefined : Number(number);
 }
 
 /**
- * Whether a data directory was restored from an old copy: its list of broker runs (`incarnations`,
- * oldest first) lacks `known`. False if `known` predates the list, as old entries are dropped.
+ * Whether a data directory was restored from an old copy. `incarnations` are the recent broker runs
+ * that the directory has recorded, oldest first. It is an old copy if it lacks `known`, a run that
+ * someone else has seen, unless that run is older than the whole list.
  */
 export function isOlderCopy(incarnations: readonly string[], known: string): boolean {
   const number = numberOfStart(known);
@@ -43,7 +44,7 @@ export function isOlderCopy(incarnations: readonly string[], known: string): boo
 export const startOf = (directoryId: string, incarnation: string): string =>
   numberOfStart(incarnation) === undefined ? '' : `${directoryId}/${incarnation}`;
 
-/** Picks the newer of two `DIRECTORY_ID/INCARNATION` values. If their directories differ, `told` wins. */
+/** Returns the later of two broker runs (`DIRECTORY_ID/INCARNATION`), or `told` if their directories differ. */
 export function laterStart(seen: string, told: string): string {
   const [directoryId = '', incarnation = ''] = told.split('/');
   const seenNumber = numberOfStart(incarnationAmong(seen, directoryId)) ?? 0;

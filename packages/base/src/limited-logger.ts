@@ -1,12 +1,12 @@
-/** For warnings that callers can cause: they must not be able to fill the disk with log lines. */
+/** Rate-limits the warnings that clients can cause, so that they cannot fill the disk with log lines. */
 import type { Clock, Logger } from './ports.ts';
 
 /** The shortest time between two warnings of one kind. */
 const INTERVAL_MS = 10_000;
 
 /**
- * A logger that writes each kind of warning at most every 10 s. Those in between are logged at
- * level debug, and the next warning has their number in `suppressed`.
+ * Returns a logger that writes each kind of warning at most every 10 s. Repeats within that time
+ * are logged at level debug, and counted in the field `suppressed` of the next warning.
  */
 export function limitedLogger(deps: { readonly clock: Clock; readonly logger: Logger }): Logger {
   const kinds = new Map<string, { readonly nextMs: number; suppressed: number }>();

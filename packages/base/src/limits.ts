@@ -22,7 +22,7 @@ export const TEXT_BYTES_MAX = 32_767;
 /** The largest batch that a coordinator writes. It fits the state of the largest group, and related records. */
 export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
 
-/** Tokens in one `Admin.VerifyReceipts` request. */
+/** The most write receipts that one `Admin.VerifyReceipts` request may ask to verify. */
 export const RECEIPTS_PER_REQUEST_MAX = 1_000;
 
 /** The most replicas on one broker with which Relevo is tested. More are allowed, with a warning. */

@@ -8,26 +8,26 @@
  */
 import type { Ports, Timers } from './ports.ts';
 
-/** A timer that is later than this shows a stall. The default timeouts cope with shorter ones. */
+/** The event loop counts as stalled if a timer fires more than this late. */
 const STALL_MS = 50;
 /** This many of the longest stalls are ignored, because they may be one-off freezes. */
 const STALLS_IGNORED = 2;
-/** The timeout factor grows by 1 for this much stall time. Only the part of each stall above `STALL_MS` counts. */
+/** An overloaded node multiplies its timeouts by its recent event-loop stall time divided by this value. */
 const STEP_MS = 150;
 /** A stall is forgotten after this time. */
 const WINDOW_MS = 20_000;
-/** Many short event-loop stalls multiply timeouts by at most this. Only long stalls lead to a higher factor. */
+/** The largest factor by which a node lengthens its timeouts while its event loop has only short stalls. */
 const SHORT_STALLS_FACTOR_MAX = 8;
 const LONG_STEP_MS = 75;
 const FACTOR_MAX = 24;
 /** For this long after any stall, elections wait at least `ONSET_FACTOR` times as long. */
 const ONSET_MS = 1_000;
 const ONSET_FACTOR = 4;
-/** The node logs a warning once its timeout factor reaches this value. */
+/** A node logs a warning once event-loop stalls have made it lengthen its timeouts by this factor. */
 const FACTOR_LOGGED = 4;
 
 export interface LocalHealthDeps {
-  /** Without it, timeouts are fixed. */
+  /** Lengthens timeouts while this node is overloaded. If it is missing, timeouts are fixed. */
   readonly localHealth?: LocalHealth;
 }
 
@@ -38,7 +38,7 @@ export const stretched = ({ localHealth }: LocalHealthDeps, timeoutMs: number): 
 type Deps = Pick<Ports, 'clock' | 'timers' | 'logger'>;
 
 export class LocalHealth {
-  /** Timers whose lateness is measured. */
+  /** Timers that also measure how late they fire, to detect stalls of the event loop. */
   readonly timers: Timers;
   readonly #deps: Deps;
   /** The recent event-loop stalls, oldest first. They do not overlap, so `WINDOW_MS` limits their number. */
@@ -66,7 +66,7 @@ export class LocalHealth {
     return this.#factor;
   }
 
-  /** The factor for election timeouts. It reacts to a single stall, as an election would start before several occur. */
+  /** The factor by which election timeouts are lengthened. A single event-loop stall is enough to raise it. */
   get electionFactor(): number {
     const sinceMs = this.#deps.clock.monotonicMs() - (this.#stalls.at(-1)?.endMs ?? -Infinity);
     return sinceMs < ONSET_MS ? Math.max(this.#factor, ONSET_FACTOR) : this.#factor;

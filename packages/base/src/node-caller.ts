@@ -1,4 +1,4 @@
-/** Who a call of a cluster service comes from. */
+/** Identifies the node that has sent a cluster-internal RPC. */
 import { ApiError } from './errors.ts';
 import type { BrokerId } from './ids.ts';
 import type { CallContext } from './ports.ts';

@@ -1,16 +1,17 @@
 /** Interfaces for backups and tiered storage: the object store, and the cipher for secrets stored in it. */
 
 /**
- * `NOT_FOUND`: there is no such object. `REFUSED`: the bucket, a credential or a right is wrong. `UNAVAILABLE`: anything
- * else, also a timeout; a write or deletion may still happen. `DAMAGED`: the object is too short, or fails a check.
+ * `NOT_FOUND`: there is no such object. `REFUSED`: the bucket, credentials or permissions are
+ * wrong. `DAMAGED`: the object is truncated or corrupt. `UNAVAILABLE`: any other failure, such as a
+ * timeout, after which a write or deletion may still take effect.
  */
 export type StoreErrorCode = 'NOT_FOUND' | 'REFUSED' | 'UNAVAILABLE' | 'DAMAGED';
 
-/** The message names the store and the key, and says what to do. It never contains a credential. */
+/** A failed object store operation. Its message names the store and the key, but never a credential. */
 export class StoreError extends Error {
   override readonly name = 'StoreError';
   readonly code: StoreErrorCode;
-  /** With `REFUSED`: a lock of the bucket keeps the object from being replaced or deleted. */
+  /** Whether the operation was refused because the bucket's object lock forbids replacing or deleting. */
   readonly isLocked: boolean;
 
   constructor(
@@ -26,7 +27,7 @@ export class StoreError extends Error {
 
 export interface ByteRange {
   readonly position: number;
-  /** At least 1. */
+  /** The number of bytes to read, at least 1. */
   readonly length: number;
   /** A buffer of `length` bytes that the result may use. It may still be written to after the read has failed. */
   readonly into?: Uint8Array | undefined;
@@ -38,11 +39,12 @@ export interface StoredObject {
 }
 
 /**
- * Keys are folders and a name, joined by `/`, of `a-z`, `0-9` and `-`. No key is the folder of another. Reads and listings
- * see all finished writes and deletions. Each call ends within a bounded time, and rejects only with a StoreError.
+ * A store such as S3. Keys look like `a/b/name`, with parts made of `a-z`, `0-9` and `-`; if `a/b`
+ * is a key, `a/b/c` must not be one. Reads and listings see all finished writes and deletions. Each
+ * call ends within a bounded time, and rejects only with a StoreError.
  */
 export interface ObjectStore {
-  /** For messages: `s3://bucket/prefix`, or a path. */
+  /** The store's location as shown in messages: `s3://bucket/prefix`, or a directory. */
   readonly location: string;
   /**
    * Stores the parts as one object, atomically and durably. An object with that key is replaced,
@@ -58,8 +60,8 @@ export interface ObjectStore {
 }
 
 /**
- * Authenticated encryption under the secrets that `archive.secret.file` has at each call. A call
- * throws an ApiError INVALID_CONFIG if the file cannot be used.
+ * Authenticated encryption. Each call uses the secrets that are currently in the file
+ * `archive.secret.file`, and throws an ApiError INVALID_CONFIG if that file cannot be used.
  */
 export interface Cipher {
   encrypt(bytes: Uint8Array): Uint8Array;

@@ -58,18 +58,18 @@ export interface Cryptography {
   readonly isEqual: (a: Uint8Array, b: Uint8Array) => boolean;
 }
 
-/** `exp`: when the token expires, in seconds since 1970. */
+/** The claims of a verified login token. `exp` is its expiry time, in seconds since 1970. */
 export type TokenClaims = Readonly<Record<string, unknown>> & { readonly exp: number };
 
 export interface TokenVerifier {
   /** Checks signature, issuer and audience. Rejects with SASL_AUTHENTICATION_FAILED or LOGIN_UNAVAILABLE. */
   verify(token: string): Promise<TokenClaims>;
-  /** Loads the issuer's keys if there are none yet. Rejects with LOGIN_UNAVAILABLE. */
+  /** Fetches the token issuer's public keys, unless they are cached. Rejects with LOGIN_UNAVAILABLE on failure. */
   prepare(): Promise<void>;
 }
 
 export interface CertificateExpiry {
-  /** `certificate`: the node's own, or that of an intermediate CA. `ca`: that of its root CA. */
+  /** `ca` for a root CA's certificate; `certificate` for the node's own or an intermediate CA's. */
   readonly kind: string;
   /** When the certificate expires, in ms since 1970. */
   readonly expiresMs: number;
@@ -90,7 +90,7 @@ export class DiskError extends Error {
     this.path = path;
   }
 
-  /** The process has too many open files. That says nothing about this file. */
+  /** Whether the operation failed only because too many files are open, so the file itself may be fine. */
   get lacksDescriptors(): boolean {
     const errno = (this.cause as { code?: unknown } | undefined)?.code;
     return errno === 'EMFILE' || errno === 'ENFILE';
@@ -105,7 +105,7 @@ export class DiskError extends Error {
 export interface DiskFile {
   readonly path: string;
   size(): number;
-  /** When it was last written to, in ms since 1970. Missing if the file has no such time. */
+  /** Returns the file's modification time in ms since 1970. Not all implementations have this method. */
   modifiedMs?(): number;
   setModifiedMs?(wallMs: number): void;
   /** Writes all `bytes` at `position`, or throws a DiskError. */
@@ -116,8 +116,8 @@ export interface DiskFile {
    */
   writeOffLoop?(bytes: Uint8Array, position: number): Promise<void>;
   /**
-   * Like `writeOffLoop`, but these bytes are also durable when it resolves. Earlier writes may not
-   * be. A failure counts as one of `datasync`.
+   * Writes `bytes` off the event loop, and resolves when they are on stable storage. Earlier writes
+   * are not synced by this. Treat a failure like a failed `datasync`.
    */
   writeDurably?(bytes: Uint8Array, position: number): Promise<void>;
   /** Announces bytes that a later `write` will append, so that simulation tests can track buffered appends. */
@@ -174,8 +174,9 @@ export interface Disk {
   /** Atomic; replaces `to`. Durable only after the directory is synced. */
   rename(from: string, to: string): void;
   /**
-   * Writes and syncs the file `from`. If `isCurrent` is then true, renames it to `to` and syncs the
-   * directory, all off the event loop. To cancel it, make `isCurrent` false and remove `from`.
+   * Replaces a file atomically, off the event loop: writes and syncs the temporary file `from`,
+   * renames it to `to`, and syncs the directory. To cancel the replacement, make the callback
+   * `isCurrent` return false, and remove `from`.
    */
   readonly replaceOffLoop?: ReplaceOffLoop | undefined;
   /** Removes a file. No error if it does not exist. */
@@ -202,7 +203,7 @@ export type Allocate = (length: number) => Uint8Array;
 export type TryAllocate = (length: number) => Uint8Array | undefined;
 
 export interface Codec<Message> {
-  /** Encodes a message. If the codec calls `allocate`, it returns that very array. */
+  /** Encodes a message. A codec that gets its buffer from `allocate` must return that array, not a view or copy. */
   encode(message: Message, allocate?: Allocate): Uint8Array;
   /** The message may keep views of `bytes`. Throws on malformed input. */
   decode(bytes: Uint8Array): Message;
@@ -217,7 +218,7 @@ export type MethodKind = 'unary' | 'serverStream' | 'bidi';
 export type Audience = 'client' | 'cluster';
 
 export interface Method<Request, Response, Kind extends MethodKind = MethodKind> {
-  /** `/relevo.v1.Metadata/GetMetadata` */
+  /** The method's gRPC path, such as `/relevo.v1.Metadata/GetMetadata`. */
   readonly path: string;
   readonly kind: Kind;
   readonly audience: Audience;
@@ -249,7 +250,7 @@ export class RpcError extends Error {
 
 /** Limits the send queue of a stream by a memory budget that several streams share. */
 export interface QueueLimit {
-  /** `send` returns false above this size. */
+  /** The number of queued bytes above which a stream's `send` returns false, to signal back-pressure. */
   bytesMax(): number;
   /**
    * Called when the number of unsent bytes in the stream's queue changes, even after the handler
@@ -312,7 +313,7 @@ export interface CallOptions {
 /** A connection to one address. After it breaks, the next use reconnects. */
 export interface Channel {
   readonly address: string;
-  /** Rejects with an RpcError. */
+  /** Makes a unary call. Rejects with an RpcError if it fails. */
   call<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
@@ -333,17 +334,17 @@ export interface Channel {
    * the channel resolves the host again, and reconnects if the IP address has changed.
    */
   expectedNode?: () => string | undefined;
-  /** Returns the header `relevo-seen-starts`, which lists the latest broker restarts that the client knows of. */
+  /** Returns the ids of the broker runs that the client has seen, for the header `relevo-seen-starts`. */
   seenStarts?: () => string;
   /** Ends all calls and streams with CANCELLED. */
   close(): void;
 }
 
-/** The other side of a connection with TLS. Without a certificate, both fields are missing. */
+/** What is known about a TLS peer's certificate. The object is empty if the peer has sent none. */
 export interface TlsPeer {
-  /** The subject of its verified certificate, as in RFC 2253. */
+  /** The subject of the peer's verified certificate, in RFC 2253 format. */
   readonly subject?: string;
-  /** Why its certificate is not accepted. Also set when the connection is closed because its CA was dropped. */
+  /** Why the peer's certificate was rejected, in the handshake or later, when its CA ceased to be trusted. */
   readonly rejection?: string;
 }
 
@@ -355,9 +356,9 @@ export interface Origin {
   readonly tls?: TlsPeer | undefined;
 }
 
-/** Lets a stream with a session or lock outlive missed pings, because its caller may only be busy. */
+/** Lets a handler keep its stream open while the client answers no pings, as the client may only be busy. */
 export interface CallHold {
-  /** Keeps the stream open even if the caller answers no pings for `ms`. The largest `ms` given counts. */
+  /** Keeps the stream open even if the client answers no pings for `ms`. Further calls can only raise that time. */
   readonly allowSilence: (ms: number) => void;
   /** Whether the caller has missed a ping, and has not answered since. */
   readonly isSilent: () => boolean;
@@ -371,7 +372,10 @@ export interface CallContext {
   readonly clientId?: string | undefined;
   /** The header `relevo-cluster-id`: the percent-encoded id of the cluster that the call is meant for. */
   readonly expectedCluster?: string | undefined;
-  /** The header `relevo-seen-starts`: the broker restarts that the caller knows of, to detect a restored disk. */
+  /**
+   * The header `relevo-seen-starts`: the ids of the broker runs that the client has seen. If a
+   * broker's disk has no record of such a run, the disk was restored from an old copy.
+   */
   readonly seenStarts?: string | undefined;
   /** The caller's address, for logs. */
   readonly address: string;
@@ -406,8 +410,8 @@ export type BidiHandler<Request, Response> = (
 /** A method with its handler, without their message types. Made by `route`. */
 export type Route = {
   /**
-   * Called before a message of the call is read. The handler gets the context that it returns. If it
-   * throws or rejects, the call is refused.
+   * A check that runs before any message of a call is read. It returns the context to pass to the
+   * handler, or refuses the call by throwing or rejecting.
    */
   readonly admit?: (context: CallContext) => CallContext | Promise<CallContext>;
   /** This node's `nodeName`. The listener uses it to confirm to callers that they have reached the right node. */
@@ -443,7 +447,7 @@ export function route<Request, Response, Kind extends MethodKind>(
   method: Method<Request, Response, Kind>,
   handler: HandlerOf<Kind, NoInfer<Request>, NoInfer<Response>>,
 ): Route {
-  // The signature has checked that the types match.
+  // The cast is safe: this function's parameter types ensure that the handler fits the method.
   return { kind: method.kind, method, handler } as unknown as Route;
 }
 
@@ -461,11 +465,11 @@ export interface Listener {
  */
 export type ProbeResult = 'accepted' | 'refused' | 'silent' | 'unknown';
 
-/** Returns the id of the cluster that a call of this path is meant for; undefined if any may answer. */
+/** Returns the id of the cluster that must serve the RPC method `path`, or undefined if any cluster may. */
 export type ExpectedCluster = (path: string) => string | undefined;
 
 export interface Transport {
-  /** Connects on first use. At a node of an unexpected cluster, calls fail as if nobody listened. */
+  /** Returns a channel that connects on first use. A node outside the `expected` cluster counts as unreachable. */
   dial(address: string, expected?: ExpectedCluster): Channel;
   /**
    * Rejects with an Error that names the address if it is in use. `name` (default: empty) is passed
@@ -484,8 +488,9 @@ export interface Socket {
   /** host:port of this side, as the other side has reached it. */
   readonly local: string;
   /**
-   * A load balancer has told both addresses, with the PROXY protocol. They are known when the first bytes arrive.
-   * Anybody can write such a header, so trust the addresses only for what concerns this client itself.
+   * Whether the peer and local addresses come from a load balancer's PROXY protocol header. They
+   * are then known only once the first bytes arrive. Anybody can forge such a header, so never use
+   * these addresses for decisions that affect other clients.
    */
   readonly isProxied: boolean;
   readonly origin: Origin;
@@ -507,7 +512,7 @@ export interface Socket {
 export interface SocketEvents {
   /** The receiver owns the bytes. */
   onBytes(bytes: Uint8Array): void;
-  /** A part of a WebSocket message has arrived. `onBytes` gets it when the message is complete. */
+  /** Called when part of a WebSocket message has arrived. Only complete messages are passed to `onBytes`. */
   onProgress?(): void;
   onDrain?(): void;
   /** Called once, as the last event, whoever has closed the connection. */
@@ -539,12 +544,12 @@ export interface SocketTls {
   readonly skipsHostCheck: boolean;
 }
 
-/** Connections of bytes, for protocols other than gRPC. */
+/** Accepts and opens TCP connections, for protocols other than gRPC. */
 export interface Sockets {
   /**
-   * Rejects with an Error that names the address if it cannot be used. Port 0 uses any free port.
-   * On a shared port (`listener.any`), `matches` selects the connections. Only Kafka's listener omits
-   * it: its requests have no fixed first bytes, so it gets the remaining connections.
+   * Listens on `address`, or rejects with an Error that names it. Port 0 uses any free port. If
+   * several protocols share a port (`listener.any`), `matches` recognizes this listener's
+   * connections by their first bytes. The Kafka listener omits it, and gets all other connections.
    */
   listen(
     address: string,
@@ -603,14 +608,11 @@ export interface Metrics {
   read?(name: string): readonly Measured[];
 }
 
-/** Large arrays that are needed for a short time. Using them again saves garbage collection. */
+/** A pool of large, short-lived byte arrays. Reusing them saves garbage collection. */
 export interface Memory {
   /** Returns an array of this length, with arbitrary content. */
   take(length: number): Uint8Array;
-  /**
-   * The array may be used again: nobody reads or writes it any more. This call is optional, because
-   * what is not given back is collected as garbage.
-   */
+  /** Returns an array to the pool; it must not be used afterwards. Arrays not returned are garbage-collected. */
   give(bytes: Uint8Array): void;
 }
 

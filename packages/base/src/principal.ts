@@ -9,7 +9,7 @@ export type Principal =
       readonly name: string;
       /** The roles from the claim in the user's token. */
       readonly roles?: readonly string[];
-      /** Whether the user has logged in with the admin password from the node's own file, and may do everything. */
+      /** Whether the user has logged in with the node's admin password, which grants all permissions. */
       readonly isAdmin?: boolean;
     };
 

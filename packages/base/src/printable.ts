@@ -1,4 +1,4 @@
-/** Text that others have chosen, made safe for a terminal. */
+/** Escapes control characters in untrusted text, so that it is safe to print to a terminal. */
 
 /** Escape codes, line breaks, and what changes the direction of writing. */
 const CONTROL = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
@@ -12,7 +12,7 @@ export const printable = (text: string, kept = ''): string =>
       : (SHORT[control] ?? `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`),
   );
 
-/** A copy in which every string of arrays and plain objects is printable. */
+/** Returns a deep copy of arrays and plain objects, with the control characters in all strings escaped. */
 export function printableCopy<Value>(value: Value): Value;
 export function printableCopy(value: unknown): unknown {
   if (typeof value === 'string') return printable(value);

@@ -39,7 +39,7 @@ export function parseNumber(given: string, unit = ''): number | undefined {
   const text = given.trim();
   const [, whole, rest] = THOUSANDS_OR_FRACTION.exec(text) ?? [];
   if (whole !== undefined) {
-    // Suggest a spelling without exactly three decimals, which would be ambiguous again.
+    // Suggest 1.5 for 1.500, and 1.2340 for 1.234: exactly three decimals would be ambiguous again.
     const fraction = rest?.endsWith('0') ? Number(`${whole}.${rest}`) : `${whole}.${rest}0`;
     throw new AmbiguityError(
       `${text}${unit} is ambiguous: write ${whole}${rest}${unit} or ${fraction}${unit}`,
@@ -92,7 +92,7 @@ function counted(amount: number): number | undefined {
   return Number.isSafeInteger(whole) && (whole > 0 || amount === 0) ? whole : undefined;
 }
 
-/** A number of `unit`, or a duration or size that is converted to it. */
+/** Parses a number, duration or size into `unit`. With the unit `ms`, both `2000` and `2s` give 2000. */
 export function parseQuantity(text: string, unit: Unit): number | undefined {
   const number = parseNumber(text);
   if (number !== undefined) return number;

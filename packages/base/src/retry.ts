@@ -13,13 +13,13 @@ export interface RetryPolicy {
 /** The backoff for retries without a more specific policy. It is slow, as a refusing broker may be overloaded. */
 export const DEFAULT_RETRY: RetryPolicy = { initialMs: 20, maxMs: 1000 };
 
-/** Clients' streams to brokers: a refused connection is cheap, and records are waiting. */
+/** The backoff for reopening a client's stream to a broker. It is short, because records are waiting. */
 export const CLIENT_STREAM_RETRY: RetryPolicy = { initialMs: 20, maxMs: 250 };
 
 /** The backoff for reopening long-lived streams between nodes, such as those for metadata and Raft. */
 export const NODE_STREAM_RETRY: RetryPolicy = { initialMs: 20, maxMs: 500 };
 
-/** Calls to leaders, controllers and coordinators: after a failover, the new one is found within milliseconds. */
+/** The backoff for calls to leaders, controllers and coordinators. It is short, as failovers take milliseconds. */
 export const FAILOVER_RETRY: RetryPolicy = { initialMs: 10, maxMs: 250 };
 
 /** The backoff for the first contact between voters, which often start together and need a moment to listen. */

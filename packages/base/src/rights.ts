@@ -17,7 +17,7 @@ export const RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopi
   'subject',
 ];
 
-/** Kafka's ACL operations, in the order of their codes from 2. Rules for the last three are stored but not checked. */
+/** Kafka's ACL operations; each one's wire code is its index + 2. Relevo does not enforce the last three. */
 export const ACTIONS = [
   'all',
   'read',
@@ -49,7 +49,7 @@ export interface Actor {
   /** The roles from the claim in the caller's token. */
   readonly roles: readonly string[];
   readonly isAdmin: boolean;
-  /** Its IP address; empty: unknown. */
+  /** The client's IP address, or an empty string if it is unknown. */
   readonly host: string;
 }
 
@@ -57,16 +57,16 @@ export interface Actor {
 export const actorKey = (actor: Actor | undefined): string =>
   actor === undefined ? '' : JSON.stringify([actor.user, actor.roles, actor.isAdmin, actor.host]);
 
-/** A queue writes dead letters with the rights of the user who has set their topic. */
+/** Whether a queue may write dead letters. The ACLs of the user who configured its dead-letter topic decide. */
 export interface DeadLetterRight {
   readonly queue: string;
   readonly topic: string;
   /**
-   * The user who set the dead-letter topic; empty if unknown. ACLs are then not checked, unless a
-   * mirror has imported the setting from another cluster.
+   * The user who configured the dead-letter topic, or empty if unknown. For an unknown user, dead
+   * letters are written without an ACL check, unless the setting was copied from another cluster.
    */
   readonly user: string;
-  /** Whether the queue may write to its dead-letter topic. If not, failed jobs stay unfinished. */
+  /** Whether the queue may write to its dead-letter topic. While it may not, failed jobs remain in the queue. */
   readonly allowed: boolean;
 }
 
@@ -76,7 +76,7 @@ export interface Right {
   readonly name: string;
 }
 
-/** A rule. The name `*` stands for all resources of the type, unless it is a prefix. */
+/** An access control rule. The resource name `*` matches all resources of the type, unless `prefixed` is set. */
 export interface Acl extends Right {
   /** `User:NAME`, `Role:NAME`, or `User:*` for everybody. */
   readonly principal: string;

@@ -1,6 +1,6 @@
 /**
- * Text as editors, shells and spreadsheets save it: UTF-8 with or without a byte order mark, or UTF-16, which
- * PowerShell's `>` and Excel's "Unicode Text" write. Line ends are left to the format, which may quote them.
+ * Decodes text files as editors, shells and spreadsheets save them: in UTF-8 with or without a byte
+ * order mark, or in UTF-16 (from PowerShell or Excel). Line endings are not changed.
  */
 export type Encoding = 'utf-8' | 'utf-16le' | 'utf-16be';
 
@@ -29,7 +29,7 @@ export function savedText(
   }
 }
 
-/** What the byte order mark at the start says. */
+/** Returns the encoding that a file's byte order mark indicates, or undefined if it has none. */
 export function markedEncoding([first, second, third]: Uint8Array): Encoding | undefined {
   if (first === 0xef && second === 0xbb && third === 0xbf) return 'utf-8';
   if (first === 0xff && second === 0xfe) return 'utf-16le';

@@ -8,5 +8,5 @@ export const shellWord = (word: string): string =>
 export const shellOption = (name: string, value: string): string =>
   `--${name}${value.startsWith('-') ? '=' : ' '}${shellWord(value)}`;
 
-/** In a mirror plan's list of warnings, this prefix marks a shell command that fixes the preceding warnings. */
+/** In the warnings about a planned mirror, this prefix marks a line that is a shell command to fix them. */
 export const COMMAND_MARK = 'run: ';

@@ -1,11 +1,13 @@
 /**
- * The budgets for state that clients create, which keep any client from filling a broker's heap.
+ * Memory budgets for each kind of state that clients create, such as groups or MQTT sessions, so
+ * that no client can fill a broker's heap.
  *
- * Whoever holds such state reports its estimated size with `add`, and asks for `refusal` before it
- * creates more for a newcomer. `add` itself never fails, so loading and replication may exceed a budget.
+ * A component reports the estimated size of its state with `add`, and calls `refusal` before it
+ * creates state for a new client. `add` never fails, so loading and replication may exceed a
+ * budget.
  *
- * Most clusters have much of only one kind, so the shares add up to more than the heap. A budget
- * therefore shrinks when the other kinds leave less than its share, but never below a minimum.
+ * The budgets add up to more than the heap, because most clusters need only one of them in full. A
+ * budget shrinks, down to a minimum, when the other kinds of state leave too little memory.
  */
 import { limitedLogger } from './limited-logger.ts';
 import type { Logger, Ports } from './ports.ts';
@@ -27,14 +29,14 @@ export type StateKind =
   | 'http_leases'
   | 'quota_accounts';
 
-/** Estimated bytes by kind. */
+/** The estimated heap bytes of each kind of client-created state, such as groups or offsets. */
 export type StateSizes = Readonly<Partial<Record<StateKind, number>>>;
 
-/** Tells the budgets how much one holder has now. Kinds that are left out count as empty. */
+/** Reports a component's current memory use for each kind of state. An omitted kind counts as 0 bytes. */
 export type ReportSizes = (sizes: StateSizes) => void;
 
 interface KindFacts {
-  /** The kind's name in a sentence. */
+  /** What this kind of state is called in log and error messages. */
   readonly noun: string;
   /** The fraction of the heap that this kind of state may use, after subtracting what an idle broker needs. */
   readonly share: number;
@@ -114,11 +116,11 @@ export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
 const MIB = 1024 * 1024;
 /** The heap that a broker needs without any client. */
 const OWN_BYTES = 48 * MIB;
-/** The share of all kinds together. The rest is for requests, and for the state of a failed broker. */
+/** The fraction of the heap for all client-created state. The rest is headroom for requests and failovers. */
 const TOTAL_SHARE = 0.6;
 /** Existing groups and other state may outgrow their budgets, until all state fills this fraction of the heap. */
 const GROWTH_SHARE = 0.85;
-/** Each kind gets this share whatever the others use, so that one careless application does not shut out all. */
+/** The fraction of the heap that each kind of state, such as groups, may use however much the other kinds use. */
 const SHARE_MIN = 0.02;
 
 /** Tracks the memory of each kind of client-created state against its budget. A broker has one instance. */
@@ -160,7 +162,7 @@ export class StateBudgets {
     this.#totalBytes += bytes;
   }
 
-  /** Returns a function with which a component reports its total memory use. It passes the differences to `add`. */
+  /** Returns a function with which one component reports its memory use. Each report replaces the previous one. */
   reporter(): ReportSizes {
     let before: StateSizes = {};
     return (sizes) => {
@@ -196,20 +198,20 @@ export class StateBudgets {
   }
 
   /**
-   * Returns undefined if `bytes` more fit. Otherwise it counts and logs a refusal, and returns its
-   * message. The caller adds a code that clients retry for its kind of request.
+   * Returns undefined if `bytes` more fit into the memory budget of `kind`. Otherwise logs a
+   * warning and returns an error message, which the caller should send with a retriable error code.
    */
   refusal(kind: StateKind, bytes = 1): string | undefined {
     if (this.hasRoom(kind, bytes)) return undefined;
     this.#refusals.set(kind, (this.#refusals.get(kind) ?? 0) + 1);
     const { name, advice } = this.describe(kind);
     const message = `the broker's ${name} is full, so new ones must wait; ${advice}`;
-    // Many of Kafka's responses have no room for a message, so the log must say it too.
+    // Also log the reason, because many Kafka responses have no field for an error message.
     this.#logger?.warn(`refusing new ${STATE_KINDS[kind].noun}`, { why: message });
     return message;
   }
 
-  /** Returns an error message if existing state must not grow, which is only when the heap is nearly full. */
+  /** Returns an error message if the heap is so full that even existing groups or sessions must not grow. */
   growthRefusal(kind: StateKind): string | undefined {
     return this.#totalBytes < this.#roomBytes * GROWTH_SHARE ? undefined : this.refusal(kind);
   }

@@ -1,12 +1,12 @@
 /**
- * Limits the time that a broker's thread spends on clients in one turn of the event loop. Raft, heartbeats and
- * replication do not ask, so they run in every turn, however much work the clients bring.
+ * Limits the time that a broker spends on client requests in one turn of the event loop. Raft,
+ * heartbeats and replication are not limited, so they run in every turn, however high the load.
  *
- * A request starts at once if the turn's slice has time left and nobody waits. Otherwise it waits in a `FairQueue`.
- * That divides the time among users, a user's time among the kinds of requests, and that among client ids and hosts.
- * So more connections give an application no more time.
+ * A request starts at once if this turn has time left and no other request waits. Otherwise it
+ * waits in a `FairQueue`, which divides the time by user, then request type, then client id and
+ * host. So more connections give an application no more time.
  *
- * Much of a request's work follows its start, in promises. So its time is measured until those have run.
+ * A request's time includes the promise callbacks that run right after it starts.
  */
 import { FairQueue } from './fair-queue.ts';
 import { ANONYMOUS } from './principal.ts';
@@ -15,31 +15,31 @@ import { ThreadUsage, userName } from './thread-usage.ts';
 import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
 
 /**
- * Under load, client requests get as much time per event-loop turn as the broker's other work has
- * just taken, within these bounds. They are low, because a write needs several turns to complete.
+ * The least time that client requests get per event-loop turn. Under load they get as long as the
+ * broker's other work has just taken, up to `SLICE_MAX_MS`. Turns must stay short, because a write
+ * needs several of them to complete.
  */
 const SLICE_MIN_MS = 2;
 const SLICE_MAX_MS = 10;
 /**
  * The time for client requests per event-loop turn while few connections wait. It is long, so that
- * a producer's consecutive requests are replicated together. Less time costs a tenth of its rate.
+ * a producer's consecutive requests are replicated together, which gains about 10% of throughput.
  */
 const CALM_SLICE_MS = 20;
 const CALM_WAITING_MAX = 2;
 /**
- * If client requests exceed their time in an event-loop turn by this much, they are paused for this
- * long. That gives heartbeats the dozens of turns that they need, even if single requests are slow.
+ * If client requests overrun their time limit in an event-loop turn by this much, none is started
+ * for the same time. The loop then turns quickly, so that heartbeats between nodes can complete.
  */
 const OVERRUN_MS = 20;
-/** The most requests started in a row before their promise callbacks run, and so before their cost is known. */
+/** After starting this many requests in a row, wait for their promise callbacks, to measure the time they took. */
 const UNMEASURED_MAX = 8;
 /**
- * If one synchronous step of `ThreadBudget.run` takes this long, the next one waits half of that
- * step's time. Otherwise every event-loop turn could be slow, and calls to other nodes would time
- * out.
+ * If long-running work blocks the event loop for at least this long, all such work pauses for half
+ * the time that it took. Without these pauses, calls to other nodes could time out.
  */
 const LONG_STEP_MS = 50;
-/** The longest pause after slow synchronous work. The work may only seem slow, if the process was suspended. */
+/** The longest that long-running work is paused after it has blocked the event loop. */
 const PAUSE_MAX_MS = 250;
 
 /** Stands in for the client when the broker works for itself, or for all clients at once. */
@@ -62,9 +62,9 @@ export interface ThreadBudgetDeps {
 interface Task {
   readonly client: ThreadClient;
   readonly request: string;
-  /** Continues the client's work after a wait. */
+  /** Called when the waiting request may run. */
   readonly resume: () => void;
-  /** When the task began to wait, and later when it began to run. */
+  /** When the task was queued or, once it is running, when it started. */
   sinceMs: number;
   count: number;
 }
@@ -72,14 +72,14 @@ interface Task {
 export class ThreadBudget {
   readonly usage: ThreadUsage;
   readonly #deps: ThreadBudgetDeps;
-  /** The tasks that wait for the thread. Each connection or call has at most one, so their limits bound the queue. */
+  /** The client requests that wait for event-loop time. There is at most one entry per connection or RPC. */
   #queue = new FairQueue<Task>();
   #running: Task | undefined;
   #unmeasured = 0;
   /** The time left for client requests in this event-loop turn. The running task is not yet subtracted. */
   #leftMs = CALM_SLICE_MS;
   #turn: 'idle' | 'scheduled' | 'serving' = 'idle';
-  /** When client requests last had to yield to the event loop; undefined if none was left waiting. */
+  /** When client requests last used up their time in an event-loop turn. Undefined if none had to wait. */
   #yieldedMs: number | undefined;
   #pauseEndMs = -Infinity;
 
@@ -93,8 +93,8 @@ export class ThreadBudget {
   }
 
   /**
-   * Creates the function that a connection calls before each request, to ask if it may start. After
-   * false, the connection must wait for `onTurn`, during which at least one request may start.
+   * Creates the function that a connection calls before each request, to ask if it may start. If
+   * that returns false, the connection must wait until `onTurn` is called, and ask again there.
    */
   turnstile(onTurn: () => void): Turnstile {
     let state: 'free' | 'waiting' | 'granted' = 'free';
@@ -115,12 +115,12 @@ export class ThreadBudget {
     if (this.#admit(client, request, start)) start();
   }
 
-  /** Resolves when it is the client's turn. The code that follows counts as the request's work. */
+  /** Resolves when the client's request may run. The time of the code after the `await` is charged to the client. */
   turn(client: ThreadClient, request: string): Promise<void> {
     return new Promise((resolve) => this.start(client, request, resolve));
   }
 
-  /** Runs long work, in as many turns as it needs. */
+  /** Runs the iterator `work` to its end, spread over as many event-loop turns as needed. */
   run<Result>(
     client: ThreadClient,
     request: string,
@@ -148,12 +148,12 @@ export class ThreadBudget {
     });
   }
 
-  /** Like `run`, for long work that cannot be interrupted. */
+  /** Runs one long synchronous function, once it is the client's turn to use the event loop. */
   step<Result>(client: ThreadClient, request: string, work: () => Result): Promise<Result> {
     return this.run(client, request, { next: () => ({ done: true, value: work() }) });
   }
 
-  /** Returns whether a request may start now. If not, `resume` is called in its turn. */
+  /** Returns whether a request may start now. If not, it is queued, and `resume` is called when it may. */
   #admit(client: ThreadClient, request: string, resume: () => void): boolean {
     const running = this.#running;
     if (this.#hasTime()) {

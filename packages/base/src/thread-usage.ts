@@ -3,21 +3,21 @@ import type { Principal } from './principal.ts';
 import { ANONYMOUS_NAME } from './rights.ts';
 import type { Clock } from './time-ports.ts';
 
-/** The figures cover the current period and the one before it. */
+/** Event-loop usage is measured in periods of this length. Reports cover the current and the previous period. */
 const PERIOD_MS = 10_000;
-/** The most (client, request type) entries per period. At the limit, the cheaper half is merged by request type. */
+/** The most (client, request type) pairs whose time is tracked. At the limit, the least busy ones are merged. */
 const ROWS_MAX = 256;
 const TOP_ROWS = 20;
 const SEVERAL = '*';
 
-/** The client for which the thread works. */
+/** Identifies the client to which event-loop time is charged. */
 export interface ThreadClient {
   readonly principal: Principal;
   readonly clientId: string;
   readonly host?: string;
 }
 
-/** What one client's requests of one kind have cost. In a row for several clients, fields that differ are `*`. */
+/** The event-loop time used by one client's requests of one type. A field is `*` if several clients were merged. */
 export interface ClientLoad {
   user: string;
   clientId: string;
@@ -28,12 +28,12 @@ export interface ClientLoad {
 }
 
 export interface ThreadLoad {
-  /** The recent time that the figures cover. */
+  /** The length of the time window over which the event-loop usage was measured. */
   readonly windowMs: number;
   readonly busyMs: number;
-  /** For how long at least one request was waiting for the thread, or a producer was paused. */
+  /** The total time during which a request was waiting for the event loop, or a producer was paused. */
   readonly backlogMs: number;
-  /** Only work that had to wait counts towards the mean. */
+  /** The mean time that requests waited for the event loop, not counting those that started at once. */
   readonly waitMeanMs: number;
   readonly waitMaxMs: number;
   /** How many connections and calls wait now. */
@@ -110,7 +110,7 @@ export class ThreadUsage {
     };
   }
 
-  /** Adds the time since the last call to the periods, and returns the current one. */
+  /** Updates the statistics to the present time, and returns the current measurement period. */
   #advance(): Period {
     const nowMs = this.#clock.monotonicMs();
     let leftMs = Math.min(nowMs - this.#seenMs, 3 * PERIOD_MS);

@@ -92,7 +92,7 @@ function View({
           <Fate topic={name} partition={Number(partition)} offset={Number(offset)} />
         </Needs>
       );
-    // Confluent's API has the paths /schemas and /subjects.
+    // The page's path is /registry, because the Schema Registry API uses /schemas and /subjects.
     case 'registry':
       return name === undefined ? <Subjects /> : <Subject name={name} />;
     case 'groups':

@@ -23,8 +23,8 @@ import type { TransactionTable } from './transactions/transaction-table.ts';
 import { cutOff } from './transactions/transitions.ts';
 
 /**
- * How much a restore adds to group epochs. A member joins again under its old id, and must not get
- * an epoch that it had in the old cluster.
+ * How much a restore from a backup adds to each group epoch. Members rejoin under their old ids,
+ * and must not be given an epoch that they already had after the backup was taken.
  */
 const EPOCHS_PASSED = 10_000;
 
@@ -32,7 +32,7 @@ const EPOCHS_PASSED = 10_000;
 export const fenceProducers = (table: TransactionTable, wallMs: number): CoordinatorRecord[] =>
   [...table.all].flatMap(([id, known]) => table.recordsFor(id, cutOff(known, wallMs)));
 
-/** The groups of one partition of `__consumer_offsets` at a restore point, without their offsets. */
+/** The groups and members in one partition of `__consumer_offsets` that was restored from a backup. */
 export class RestoredGroups {
   readonly #consumers: ConsumerGroups;
   readonly #classic = new Map<string, ClassicGroup | undefined>();

@@ -30,9 +30,9 @@ export class ShardProducers {
   }
 
   /**
-   * Whether a transaction marker must be written; false for a duplicate. Throws an ApiError if its
-   * coordinator is fenced. A marker is written even if no transaction is open here, because this
-   * broker may be a stale leader, and only a committed append rules that out.
+   * Whether a transaction marker must be written; false for a duplicate. Throws an ApiError if the
+   * transaction coordinator is fenced. It is true even if no transaction is open here: this broker
+   * may have lost its leadership without knowing, and then the append fails and reveals that.
    */
   isNew(marker: ShardMarker, transactionVersion: number): boolean {
     const { producerId, producerEpoch, coordinatorEpoch } = marker;
@@ -59,7 +59,7 @@ export class ShardProducers {
   }
 }
 
-/** Whether a marker ends a transaction of producer epoch `epoch`. With KIP-890, markers carry a bumped epoch. */
+/** Whether a marker ends a transaction of producer epoch `epoch`. From version 2, the marker's must be higher. */
 export const endsEpoch = (
   markerEpoch: number,
   transactionVersion: number,

@@ -1,12 +1,12 @@
 /**
- * A coordinator is a state machine. Its lasting state is the fold of one partition of an internal topic, so any broker that
- * leads the partition can take over.
+ * A coordinator ("shard") is a state machine. Its state is rebuilt by replaying one partition of an
+ * internal topic, so any broker that leads the partition can take over.
  *
  *     call ──handle──> records ──append──> log ──replay──> state
- *                 └──> replies, sent when everything that the decision saw is committed
+ *                 └──> replies, sent once all records written so far are committed
  *
- * The runtime replays the records of a decision at once, in order, before it calls anything else. If the append fails, it
- * throws the shard away and loads a new one from the log.
+ * The broker replays a call's records at once, before it handles anything else. If appending them fails,
+ * it discards the coordinator and loads a new one from the log.
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { StateKind, StateSizes } from '@relevo/base/state-budgets';
@@ -55,7 +55,7 @@ export interface ShardProducer {
   readonly producerEpoch: number;
 }
 
-/** Ends the transaction of a producer in the log of a shard. */
+/** A transaction marker in a coordinator's partition of an internal topic. */
 export interface ShardMarker extends ShardProducer {
   readonly result: 'commit' | 'abort';
   readonly coordinatorEpoch: number;
@@ -64,7 +64,7 @@ export interface ShardMarker extends ShardProducer {
 export interface Decision<Response, Notice> {
   /** The records to write. They are appended and replayed together, or not at all. */
   readonly records: readonly CoordinatorRecord[];
-  /** The records are part of this producer's transaction. Default: of none. */
+  /** If set, the records are written as part of this producer's transaction. */
   readonly producer?: ShardProducer;
   /** A transaction marker, which is appended and replayed after the records. */
   readonly marker?: ShardMarker;
@@ -84,12 +84,12 @@ export interface ReplayedAt {
   readonly producerEpoch: number;
 }
 
-/** The state that a call would create, which must fit into the broker's budgets. */
+/** The kinds of state, such as a new group, that a request would create. They are checked against memory limits. */
 export interface NewState {
   readonly kinds: readonly StateKind[];
-  /** Whether an existing client adds to its state, which has a more lenient memory limit. Default: false. */
+  /** True if an existing client adds to its state. It gets a higher memory limit than a new one. Default: false. */
   readonly isGrowth?: boolean;
-  /** The code of a refusal. Default: COORDINATOR_LOAD_IN_PROGRESS, which all of Kafka's clients retry. */
+  /** The error code if memory is short. Default: COORDINATOR_LOAD_IN_PROGRESS, which all Kafka clients retry. */
   readonly code?: ErrorCode;
 }
 
@@ -101,9 +101,9 @@ export interface Shard<Request, Response, Notice> {
    */
   handle(request: Request, call: CallId, now: Now): Decision<Response, Notice>;
   /**
-   * Whether the request must not be answered from stale state. It is then handled only while no
-   * other coordinator can have been elected. Writes do not need this, because a deposed coordinator
-   * cannot commit them. Default: false.
+   * Whether the request must not be answered from stale state. If true, it is handled only while
+   * this broker is certain that it is still the coordinator. Writes do not need this, because a
+   * deposed coordinator cannot commit them. Default: false.
    */
   needsLatest?(request: Request): boolean;
   /**
@@ -118,7 +118,7 @@ export interface Shard<Request, Response, Notice> {
   needsAllWritten?(request: Request): boolean;
   /** Returns the estimated heap size of the state that clients have created. It is called often. */
   sizes?(): StateSizes;
-  /** Returns undefined for a call that only uses the state that exists. Such a call is never refused for memory. */
+  /** Returns the kinds of state that a request would create, to check memory limits. Undefined skips that check. */
   newState?(request: Request): NewState | undefined;
   /**
    * Whether clients never retry this request, such as LeaveGroup. If the coordinator cannot handle
@@ -133,7 +133,7 @@ export interface Shard<Request, Response, Notice> {
   nextDeadlineMs(): number | undefined;
   /** Topics were created, deleted or changed. */
   topicsChanged(names: ReadonlySet<string>, now: Now): Decision<Response, Notice>;
-  /** Users may have gained or lost rights. */
+  /** Called when users may have gained or lost permissions. */
   rightsChanged?(): Decision<Response, Notice>;
   /** Applies a record, during loading and after each decision. Must accept records of unknown types. */
   replay(record: CoordinatorRecord, at: ReplayedAt): void;

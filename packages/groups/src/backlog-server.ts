@@ -23,14 +23,14 @@ export const POSITIONS_MAX = 1_000;
  */
 const READ_BYTES_MAX = 32 * 1024 * 1024;
 /**
- * How long a lag query waits for the object store when it reads the timestamps of unread records.
- * Callers cache the timestamps that they got, so the next query covers more partitions.
+ * How long a lag query waits for tiered storage when it reads the timestamps of unread records.
+ * Timestamps that are not available in time are left out, and a later query asks for them again.
  */
 const STORE_WAIT_MS = 1_000;
 const POSITIONS_PER_TURN = 50;
 /**
- * The growing sizes of the reads that search for a group's first unread record, which may lie
- * behind transaction markers and aborted batches.
+ * The read sizes to try, in order, when searching for a group's first unread record. Transaction
+ * markers and aborted batches may have to be skipped first.
  */
 const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
 
@@ -103,8 +103,8 @@ export class BacklogServer {
   }
 
   /**
-   * Finds the first record for consumers at or after `from`. The result is empty if that cannot be
-   * found out. The bytes read are subtracted from `room`.
+   * Finds the first record at or after the offset `from` that a read_committed consumer would get.
+   * The result is empty if the search fails, or uses up its read budget, `room.bytes`.
    */
   async #firstUnread(
     position: BacklogPosition,

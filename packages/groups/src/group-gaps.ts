@@ -1,6 +1,6 @@
 /**
- * Notices records that retention has deleted before a group had read them. The group's consumers learn of it when they
- * come to the gap; this tells the operator, also while the group has no members.
+ * Detects records that retention has deleted before a group read them, and reports them to the
+ * operator. This also works while the group has no members.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Counter, Logger, Metrics } from '@relevo/base/ports';

@@ -48,9 +48,9 @@ export class GroupMembers implements MemberRegistry {
   }
 
   /**
-   * Serves the stream (`link`) of one group member, and cancels it with NOT_COORDINATOR when the
-   * group moves to another coordinator. `client` is the identity that group descriptions show, and
-   * whose rights decide which topics a subscription pattern matches.
+   * Serves the RPC stream (`link`) of one group member. The stream is cancelled with
+   * NOT_COORDINATOR if the group moves to another coordinator. `client` is the identity that group
+   * descriptions show, and whose ACLs apply to its topic pattern.
    */
   open(
     caller: Caller,

@@ -38,9 +38,8 @@ const PARTITIONS_PER_TURN = 1_000;
  */
 const PAUSE_FACTOR = 30;
 /**
- * Upper bound for the work time per partition in one computation of the group metrics. The pause
- * before the next computation is proportional to the work time. Time above this bound is assumed to
- * be waiting for other brokers, and does not lengthen the pause.
+ * The longer it takes to compute the group metrics, the longer the pause before the next run. At
+ * most this much time per partition counts for that; any more is assumed to be network waiting.
  */
 const WORK_PER_PARTITION_MS_MAX = 5;
 /** A record key that is used as a metric label is cut to this many characters. */
@@ -77,7 +76,7 @@ export class GroupMonitor {
   readonly #waitSeconds: Histogram;
   readonly #gaps: GroupGaps;
   #statuses: readonly GroupStatus[] = [];
-  /** The start of the last rebalance that was counted, by group. */
+  /** By group, the start time of the last rebalance that the metrics have counted. */
   #counted: ReadonlyMap<string, number> = new Map();
   readonly #startedMs: number;
   #timer: TimerHandle | undefined;

@@ -129,8 +129,8 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
     run: async (request, rights, send) => {
       const description = await send(request);
       const { group, type, members, partitions } = description;
-      // Assignments in classic groups are not checked: they are bytes that only the members need to
-      // understand.
+      // Check topic ACLs only for a KIP-848 group's assignments. A classic group's are opaque
+      // bytes.
       const assigned = type === 'consumer' ? members.flatMap((m) => m.owned.concat(m.target)) : [];
       if (assigned.every(rights.allows)) {
         return { ...description, partitions: partitions.filter(rights.allows) };

@@ -1,6 +1,6 @@
 /**
- * The calls of clients to the coordinators of groups. Each needs a right on its group, and
- * `group-rules.ts` says what it needs on topics. All reject with an ApiError.
+ * Authorizes clients' requests and passes them to the group coordinators. `group-rules.ts` has the
+ * permissions that each request needs. Failures are reported as ApiErrors.
  */
 import type {
   Caller as Client,
@@ -28,8 +28,8 @@ export class GroupService {
   /** Resolves topic ids and names without checking ACLs. Reveal a result only to a client that is authorized. */
   readonly catalog: TopicCatalog;
   /**
-   * A variant of this service whose `callHere` and `fetchOffsetsHere` forward to the group's
-   * coordinator on another broker, for the kinds of calls that can be forwarded.
+   * A variant of this service that, where possible, forwards a request to the group's coordinator
+   * instead of answering NOT_COORDINATOR.
    */
   readonly passingOn: GroupService;
   readonly #deps: GroupServiceDeps;

@@ -1,16 +1,14 @@
 /**
- * Adds to the descriptions of groups what only the leaders of the partitions know: how far each group is behind, in
- * records and in time, and where it is stalled.
+ * Computes the lag of consumer groups, in records and in time, by asking the partition leaders.
  *
- * A partition is stalled if all of this has been so for `group.stall.ms`: there is a record that the group has not read, a
- * member owns the partition and sends heartbeats, and the committed offset has not moved. It is blocked instead if an open
- * transaction hides that record.
+ * A partition is "stalled" if, for `group.stall.ms`, it has had an unread record and a live owner,
+ * but its committed offset has not moved. It is "blocked" instead if that record is behind an open
+ * transaction.
  *
- * The lag is a difference of offsets. Unless the leader knows that every offset in between holds a
- * record, the lag is only an upper bound (`maxLag`). Before the first commit, only the member knows
- * where it reads. Then the bound is the whole log, no record is blamed for a stall, and the time
- * lag is the age of the first record that arrived after the member got the partition
- * (`first-arrivals.ts`).
+ * The lag is a difference of offsets. If some of them may hold no record, it is only an upper bound
+ * (`maxLag`). Before the first commit, the broker does not know the member's position. Then the
+ * upper bound is the whole log, and the time lag is the age of the first record that arrived after
+ * the member got the partition (`first-arrivals.ts`).
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -37,10 +35,7 @@ import type { LogOffsets } from './log-offsets.ts';
  * the timestamp of the first record that the group has not read.
  */
 const TIMES_MAX = 3_000;
-/**
- * Limit for two kinds of look-ups: the keys of the records at which groups are stalled, and the ids
- * of the transactions that block groups.
- */
+/** The most record keys, and the most transactional ids, that are looked up to explain why groups are stuck. */
 const KEYS_MAX = 100;
 /**
  * The time that a consumer without a committed offset is assumed to need to seek to the end of a
@@ -57,7 +52,7 @@ const UNASSIGNED = { memberId: undefined, assignedMs: 0, reason: '', committed: 
 export interface PartitionStatus extends PartitionDescription {
   /** The start and end of the partition's log, or undefined if the leader did not answer. */
   readonly log: LogEnds | undefined;
-  /** Records that the group has not read; undefined: nothing was committed, or the leader did not answer. */
+  /** The number of unread records. Undefined if there is no committed offset, or the leader did not answer. */
   readonly lag: number | undefined;
   /** The age of the first record that the group has not read. */
   readonly lagMs: number | undefined;
@@ -126,7 +121,7 @@ export class GroupStatuses {
   readonly #deps: GroupStatusesDeps;
   readonly #stallMs: number;
   readonly #arrivals: FirstArrivals;
-  /** The start and end offsets of logs that were fetched in this round of computing statuses. */
+  /** Caches the partitions' start and end offsets during one computation of the groups' lag. */
   #ends: Ends = new Map();
   /**
    * Caches the first unread record, by partition and by the offset that a group reads next. Each
@@ -192,8 +187,8 @@ export class GroupStatuses {
   }
 
   /**
-   * Adds the missing partitions of the group's topics. A coordinator knows only those with an owner
-   * or a commit, but the group has yet to read the rest too.
+   * Adds the other partitions of the group's topics to its description. The coordinator lists only
+   * those with an owner or a committed offset, but the others have unread records too.
    */
   #withAllPartitions(description: GroupDescription): GroupDescription {
     const { topicsByName } = this.#deps.image();
@@ -227,8 +222,8 @@ export class GroupStatuses {
   }
 
   /**
-   * Finds where the groups continue to read. A partition without a committed offset gets a position
-   * only if a member has owned it for `group.stall.ms`.
+   * Finds the next offset that each group will read in each partition. Without a committed offset
+   * it is estimated, but only once a member has owned the partition for `group.stall.ms`.
    */
   async #positionsOf(groups: readonly (readonly Behind[])[]): Promise<Positions> {
     const longAgoMs = this.#deps.clock.wallMs() - this.#stallMs;
@@ -260,8 +255,8 @@ export class GroupStatuses {
     for (const [{ log }, next] of positions) {
       const name = positionName(next);
       const known = unread.get(name) ?? earlier.get(name);
-      // A cached first unread record stays valid. But if the cached look-up found no record up to
-      // the offset `emptyTo`, it must be repeated once the log has grown beyond that.
+      // Reuse the cached search for the group's first unread record, unless it found nothing up to
+      // the offset `emptyTo` and the log has grown since.
       const isCurrent = (known?.emptyTo ?? Infinity) >= (log?.highWatermark ?? 0);
       if (known !== undefined && isCurrent) unread.set(name, known);
       else if (this.#lookUps++ < TIMES_MAX) unknown.push(next);
@@ -344,9 +339,9 @@ export class GroupStatuses {
 }
 
 /**
- * Sets a partition's time lag (`lagMs`) to the age of the group's first unread record. If only
- * transaction markers and aborted records are left to read, up to `emptyTo`, they are subtracted
- * from the offset lag.
+ * Sets a partition's time lag (`lagMs`) to the age of the group's first unread record. If the
+ * offsets up to `emptyTo` hold only transaction markers and aborted records, removes them from
+ * `lag`.
  */
 function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number): void {
   if (emptyTo !== undefined && at.lag !== undefined) {
@@ -369,9 +364,8 @@ function compare(
   const offsets =
     log && Math.max(0, log.highWatermark - Math.max(committed?.offset ?? 0, log.logStartOffset));
   const lag = committed && offsets;
-  // The offset difference equals the number of unread records only from `exactFrom` on. Below that,
-  // the log may have gaps such as transaction markers, or is deleted, so the client may reset to
-  // its end.
+  // The lag is exact only if the committed offset is at least `exactFrom`. Lower offsets may hold
+  // transaction markers or gaps, or be deleted, in which case the consumer may skip to the log end.
   const exactFrom = Math.max(log?.contiguousFrom ?? Infinity, log?.logStartOffset ?? 0);
   const isExact = lag === 0 || (committed?.offset ?? -1) >= exactFrom;
   const lagMs = lag === 0 ? 0 : undefined;

@@ -27,8 +27,8 @@ export class LagHistory {
     if (before !== undefined && unavailablePartitions > 0)
       return { ...before, ...total, lagPerSecond: undefined, caughtUpInMs: undefined };
     const earlier = before?.history.slice(1 - POINTS_MAX) ?? [];
-    // Compute the trend from the lag's upper bound, if there is one. `lag` leaves out partitions
-    // without a committed offset, so a partition's first commit would look like growing lag.
+    // Compute the trend from `maxLag`, which includes partitions without a committed offset. `lag`
+    // omits those, so it jumps at a partition's first commit, as if the group were falling behind.
     const unread = maxLag ?? lag;
     const base = earlier.find((point) => point.timeMs >= timeMs - TREND_MS) ?? earlier.at(-1);
     const lagPerSecond =

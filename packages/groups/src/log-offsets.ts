@@ -48,14 +48,14 @@ export class LogOffsets {
     return this.#retried(() => this.#try(name, partition, { spec }, upTo));
   }
 
-  /** Returns a leader epoch's end offset in the partition, or -1. Needs metadata.version `HIDDEN_ENDS_LEVEL`. */
+  /** Returns the offset at which a leader epoch ends, or -1. Needs a metadata.version of `HIDDEN_ENDS_LEVEL` or up. */
   epochEnd(name: string, partition: number, endOfEpoch: number): Promise<number> {
     return this.#retried(() =>
       this.#try(name, partition, { spec: 'latest', endOfEpoch }, 'committed'),
     );
   }
 
-  /** Returns the last stable offset of a soft-deleted topic's partition. Fails at once if it has no leader. */
+  /** Returns the last stable offset of a partition of a deleted topic that can still be restored. */
   hiddenEnd(topicId: Uuid, partition: number): Promise<number> {
     return this.#retried(async () => {
       const { leader = NO_BROKER } =

@@ -57,8 +57,8 @@ export interface MemberRegistry {
   /** Renews the sessions of these members. That counts as a heartbeat on each member's stream. */
   renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers>;
   /**
-   * Called when a member's stream has ended. `isAway` is true if the member itself has
-   * disconnected, which must be reported to the coordinator.
+   * Called when a group member's stream has ended. `isAway` is true if the member has disconnected,
+   * rather than the broker closing the stream or a timeout.
    */
   ended(stream: MemberStream, member: StreamMember, isAway: boolean): void;
   /**
@@ -67,8 +67,8 @@ export interface MemberRegistry {
    */
   isAway(stream: MemberStream, member: StreamMember): boolean;
   /**
-   * Stops tracking a disconnected member: the coordinator has removed it, or a new coordinator has
-   * to notice its absence by itself.
+   * Called when a member's disconnect need not be reported to the coordinator any more, because the
+   * member was removed or the group has a new coordinator.
    */
   told(stream: MemberStream, member: StreamMember): void;
 }
@@ -123,16 +123,15 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#send({ correlationId: 0 });
   }
 
-  /** Ends the stream from this side. The member keeps its partitions for the session timeout. */
+  /** Ends the member's stream with NOT_COORDINATOR. The member keeps its partitions until its session times out. */
   close(message: string): void {
     this.#isEnded = true;
     this.#stream.cancel(new RpcError('FAILED_PRECONDITION', message, { code: 'NOT_COORDINATOR' }));
   }
 
   /**
-   * Notes that the group member has renewed its session, as a sign that this stream is alive.
-   * Returns false if the renewal came over another connection, and so says nothing about this
-   * stream.
+   * Counts a member's session renewal as activity on this stream. Returns false, and does nothing,
+   * if the renewal came over a different connection.
    */
   hear({ address }: Caller, nowMs: number): boolean {
     if (address !== this.#caller.address) return false;
@@ -183,8 +182,8 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#deps.groups.callHere('memberDisconnected', request).then(
       (isStillThere) => this.#tellAgain(member, isStillThere),
       (error: unknown) => {
-        // Retry reporting the member's disconnect, unless the group has moved to another
-        // coordinator. That one removes the member when its session times out.
+        // Retry reporting the member's disconnect, unless the group has a new coordinator, which
+        // will remove the member when its session times out.
         const isLoading = error instanceof ApiError && error.code !== 'NOT_COORDINATOR';
         this.#tellAgain(member, isLoading);
       },
@@ -238,7 +237,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
   #memberOf({ group, memberId }: StreamMember): StreamMember {
     const member = this.#member;
     if (member === undefined) {
-      // Authorize before this stream takes the place of the member's previous one.
+      // Check ACLs first, or an unauthorized client could displace the member's existing stream.
       this.#deps.access.check(this.#caller, 'joinGroup', 'group', group);
       this.#member = { group, memberId };
       this.#registry.joined(this, this.#member);
@@ -255,7 +254,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     if (!this.#stream.send(response)) this.#isBlocked = true;
   }
 
-  /** The stream is paused while too many requests wait, or the member does not read its answers. */
+  /** Pauses the member's stream while too many requests are unanswered, or it does not read the responses. */
   #review(): void {
     const isPaused = this.#isBlocked || this.#inFlight >= REQUESTS_MAX;
     if (isPaused === this.#isPaused) return;

@@ -31,8 +31,8 @@ export interface Planned {
 }
 
 /**
- * Computes the new offset of one partition. `committed` is undefined if the group has no offset
- * there. `exact` is the partition's offset in a target of the kind `exact`.
+ * Computes one partition's new offset in an offset reset. `committed` is its current offset, if
+ * any. `exact` is the requested offset, if the reset lists one for each partition.
  */
 export function planReset(
   target: ResetTarget,

@@ -54,10 +54,7 @@ export class ResetPlanner {
     this.#deps = deps;
   }
 
-  /**
-   * Plans the new offsets, given the group's `present` ones. Each partition of the plan has its own
-   * error.
-   */
+  /** Computes a reset's new offsets from the group's current ones (`present`). Errors are per partition. */
   async plan(
     { topics, to }: Pick<OffsetReset, 'topics' | 'to'>,
     present: readonly PresentOffset[],

@@ -6,7 +6,7 @@ export const RECORDS_BODY_BYTES_MAX: number = 16 * MIB;
 export const BODY_BYTES_MAX: number = MIB;
 /** The total size of the bodies of all requests in flight on one broker. */
 export const BODIES_BYTES_MAX: number = 256 * MIB;
-/** A body may be compressed with these. Its limit holds before and after decompression. */
+/** The accepted `Content-Encoding` values. The body size limit applies both before and after decompression. */
 export const CONTENT_CODINGS = ['gzip', 'deflate', 'br', 'zstd'] as const;
 export const CONTENT_CODINGS_MAX = 2;
 /** W3C Trace Context asks to pass on this much of `tracestate`. */
@@ -20,7 +20,7 @@ export const RECORDS_MAX = 10_000;
 export const RECORD_HEADERS_MAX = 1_000;
 export const HEADERS_MAX = 100_000;
 export const WAIT_MAX_MS = 60_000;
-/** The most partitions in one cursor, which must fit into an HTTP header. */
+/** The most partitions in a read cursor (a client's offsets in a topic), which must fit into an HTTP header. */
 export const CURSOR_PARTITIONS_MAX = 2_000;
 /** The most event streams that one broker serves at a time. */
 export const STREAMS_MAX = 1_000;

@@ -1,8 +1,9 @@
 /**
- * Reads a record in the JSON that the HTTP API and the command line print.
+ * Parses a record from the JSON format of the HTTP API and the command line.
  *
- * Only `value` is required. A key or value is text, base64 if a field `…Encoding` says so, or other JSON, whose text is
- * stored as it is written. Headers may be an object, and the timestamp a time with its zone.
+ * Only `value` is required. A string is stored as UTF-8, or decoded as base64 if `keyEncoding` or
+ * `valueEncoding` says so. Other JSON is stored as its source text. Headers may be given as an
+ * object, and the timestamp as a date with a time zone.
  */
 import { nearest } from '@relevo/base/nearest';
 import { lazyMembers } from './json-text.ts';
@@ -34,7 +35,10 @@ const RECORD_FIELDS: readonly string[] = [
 ];
 const HEADER_FIELDS: readonly string[] = ['key', 'value', 'valueEncoding'];
 
-/** `source` gives the text that `parsed` came from. Throws a TypeError, in which `what` names the record. */
+/**
+ * Converts parsed JSON to a record. `source` returns the original JSON text. Throws a TypeError if
+ * the record is invalid; `what` is its name in the message.
+ */
 export function recordIn(what: string, parsed: unknown, source: () => string): JsonRecord {
   const fields = object(what, parsed, RECORD_FIELDS);
   if (fields['value'] === undefined)

@@ -1,4 +1,4 @@
-/** What describes a route, and the schemas that several routes share. */
+/** The type that defines an HTTP API route, and the zod schemas that several routes share. */
 import { z } from 'zod';
 import { WAIT_MAX_MS } from './limits.ts';
 
@@ -9,7 +9,7 @@ export interface Route {
   readonly summary: string;
   /** The fields that are not in the path: a query for GET, DELETE and routes with `content`, otherwise a JSON body. */
   readonly input: z.ZodObject;
-  /** The answer, with status 200. Other fields are not sent. */
+  /** The schema of the 200 response. Fields that are not in the schema are not sent. */
   readonly output: z.ZodType;
   /** The schemas of the request body by media type, for a route that reads its body itself. */
   readonly content?: Readonly<Record<string, z.ZodType>>;

@@ -24,7 +24,7 @@ function timeMs(given: string): number {
     .replace(/(:\d\d),(\d)/, '$1.$2')
     .replace(/(:[\d.]+[+-]\d\d)$/, '$1:00');
   const [, month, day = '01'] = /^(\d{4}-\d\d)(?:-(\d\d))?(?:$|[T ])/i.exec(text) ?? [];
-  // Date.parse takes 31 February as a day in March.
+  // Reject dates such as 31 February, which Date.parse would roll over into March.
   const exists = month !== undefined && new Date(`${month}-${day}`).getUTCDate() === Number(day);
   return exists ? Date.parse(text) : NaN;
 }
@@ -33,7 +33,7 @@ function timeMs(given: string): number {
 export const looksLikeSeconds = (timestamp: number): boolean =>
   timestamp >= 1e9 && timestamp < 1e10;
 
-/** Returns the warning for a timestamp that seems to be in seconds. `isExpired`: it is older than the retention. */
+/** Returns the warning for a timestamp that seems to be in seconds instead of milliseconds. */
 export const secondsWarning = (ms: number, isExpired: boolean): string =>
   `timestamp ${ms} looks like seconds, but timestamps are in milliseconds: it is stored as ${new Date(ms).toISOString()}` +
   (isExpired ? ', and retention may delete the record at once' : '') +

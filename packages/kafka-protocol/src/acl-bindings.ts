@@ -1,4 +1,4 @@
-/** ACLs and their filters in Kafka's numbers. In each field, 1 stands for any value. */
+/** Converts ACLs to and from the numeric codes of the Kafka protocol. In a filter, the code 1 matches anything. */
 import { ApiError } from '@relevo/base/errors';
 import { ACTIONS, KAFKA_RESOURCE_TYPES, RESOURCE_TYPES, coversName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
@@ -73,7 +73,7 @@ export function checkFilter(filter: DeleteAclsFilter): void {
   );
 }
 
-/** Kafka has no number for rules about MQTT or subjects, so its tools neither see nor delete them. */
+/** Whether an ACL matches a Kafka ACL filter. MQTT and schema ACLs never do, as Kafka cannot represent them. */
 export function matches(filter: DeleteAclsFilter, acl: Acl): boolean {
   const { resourceNameFilter: name, patternTypeFilter: pattern } = filter;
   if (

@@ -1,7 +1,7 @@
 /**
- * What consumers tell each other in classic groups: which topics each reads, and which partitions
- * it gets. Both start with an int16 version. A version only adds fields at the end, so later ones
- * can be read as the latest that is known.
+ * Encodes and decodes the subscriptions and assignments of consumers in classic groups. Both start
+ * with an int16 version. New versions only append fields, so an unknown version is decoded as the
+ * newest known one.
  */
 import { CLIENT_ITEMS_MAX } from './client-limits.ts';
 import { ConsumerProtocolAssignmentCodec } from './gen/consumer-protocol-assignment.ts';
@@ -26,7 +26,7 @@ export const readTopics = (bytes: Uint8Array): readonly string[] => {
   return ConsumerProtocolSubscriptionCodec.decodeFrom(bytes, PREFIX_BYTES, 0).topics;
 };
 
-/** Throws a MalformedMessage if the bytes are not an assignment. No bytes: no partitions. */
+/** Decodes a consumer's assignment, or throws a MalformedMessage. Empty input is an empty assignment. */
 export const decodeAssignment = (bytes: Uint8Array): ConsumerProtocolAssignment =>
   bytes.length === 0
     ? { assignedPartitions: [], userData: null }

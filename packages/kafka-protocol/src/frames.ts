@@ -29,8 +29,8 @@ export const apiKeyOf = ([high, low]: Uint8Array): number | undefined =>
   high === undefined || low === undefined ? undefined : ((high << 24) >> 16) | low;
 
 /**
- * Throws a MalformedMessage. `flexibleFrom`: the first version of the API with tagged fields in its
- * header; Infinity for an unknown API.
+ * Decodes a request's header, or throws a MalformedMessage. `flexibleFrom` must return the first
+ * version of an API whose header has tagged fields, or Infinity for an unknown API.
  */
 export function readRequestHeader(
   frame: Uint8Array,
@@ -47,8 +47,8 @@ export function readRequestHeader(
 }
 
 /**
- * The frame of a response, in parts. Records are not copied. `hasPlainHeader`: the header has no tagged
- * fields, as for ApiVersions.
+ * Encodes a response with its size and header, as a list of buffers so that record batches are not
+ * copied. With `hasPlainHeader`, the header never has tagged fields, as ApiVersions requires.
  */
 export function responseFrame<Response>(
   codec: MessageCodec<Response>,
@@ -114,9 +114,9 @@ export class FrameReader {
   #waiting: Uint8Array[] | undefined;
 
   /**
-   * `onFrame` gets each frame without its length prefix: as a view if it arrived in one chunk, else
-   * in its own buffer. Before that buffer grows, `hasRoom` gets the extra size and the frame's
-   * first bytes, and may refuse. By default it never does.
+   * `onFrame` is called with each complete frame, without its length prefix. A frame that arrives
+   * in several chunks is collected in a buffer. Before that buffer grows, `hasRoom` is called with
+   * the extra size and the frame's first bytes, and can return false to pause reading.
    */
   constructor(
     bytesMax: number,
@@ -135,7 +135,7 @@ export class FrameReader {
     return this.#filled;
   }
 
-  /** True if `hasRoom` refused more memory. Push nothing more until a `resume` has cleared this. */
+  /** Whether reading is paused for lack of memory. While it is, call `resume` to retry, and do not call `push`. */
   get isWaiting(): boolean {
     return this.#waiting !== undefined;
   }

@@ -1,7 +1,8 @@
 /**
- * An API of Relevo's own, with which a mirror asks its source for what Kafka's protocol lacks. It
- * borrows the layout of SaslAuthenticate, which is bytes and an error. The bytes are the messages
- * of `mirror_source.proto`. Kafka's own keys are below 100, and other vendors' begin at 10,000.
+ * A Relevo-specific Kafka API, with which a mirror queries its source cluster for data that the
+ * standard APIs lack. It reuses SaslAuthenticate's format (opaque bytes and an error) to carry the
+ * messages of `mirror_source.proto`. Its API key avoids Kafka's (below 100) and other vendors'
+ * (from 10,000).
  */
 import { SaslAuthenticateApi } from './gen/apis.ts';
 

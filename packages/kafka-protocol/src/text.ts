@@ -11,7 +11,10 @@ export function decodeText(bytes: Uint8Array): string {
   return text.includes('\uFFFD') ? decoder.decode(withShortSurrogates(bytes)) : text;
 }
 
-/** Turns each encoded surrogate into one invalid byte, so that it decodes to one U+FFFD as in Java, not to three. */
+/**
+ * Replaces each surrogate code point, which is invalid in UTF-8, with the single invalid byte 0xff.
+ * It then decodes to one U+FFFD, as in Java, instead of three.
+ */
 function withShortSurrogates(bytes: Uint8Array): Uint8Array {
   const result = new Uint8Array(bytes.length);
   let length = 0;

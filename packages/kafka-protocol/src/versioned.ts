@@ -31,8 +31,8 @@ export interface MessageCodec<Message> extends VersionedCodec<Message> {
   /** The first version with the flexible encoding; Infinity: none. */
   readonly flexibleFrom: number;
   /**
-   * Encodes the message in parts, in their order, so that records are not copied. The first part starts with `room`
-   * bytes for the caller. Throws a MalformedMessage, before it allocates, above `RESPONSE_BYTES_MAX`.
+   * Encodes the message as a list of buffers, so that record batches are not copied. The first
+   * `room` bytes are left free for a header. Throws a MalformedMessage if it is too large.
    */
   encodeParts(room: number, message: Message, version: number): readonly Uint8Array[];
 }

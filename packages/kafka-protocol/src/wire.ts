@@ -61,9 +61,9 @@ export class Encoder {
   #apart: { readonly at: number; readonly records: Uint8Array }[] | undefined;
   #apartBytes = 0;
 
-  // The first pass calculates the sizes.
+  // The first pass of encoding: these methods calculate the message's size.
 
-  /** `keepsRecords`: records are copied into the message. */
+  /** Starts a new message. With `keepsRecords`, record batches are copied into it instead of staying separate. */
   reset(flexible: boolean, keepsRecords: boolean): void {
     this.#sizes.length = 0;
     this.#nextSize = 0;
@@ -112,7 +112,7 @@ export class Encoder {
     return this.#sizes.push(0) - 1;
   }
 
-  /** Stores a size in the place that `open` reserved, and returns it including the length prefix. */
+  /** Saves a tagged field's size at `place`, an index from `open`. Returns the size including its length prefix. */
   close(place: number, size: number): number {
     this.#sizes[place] = size;
     return varintSize(size) + size;
@@ -123,7 +123,7 @@ export class Encoder {
     return list === null ? 1 : varintSize(list.length + 1);
   }
 
-  // The second pass writes the bytes.
+  // The second pass of encoding: these methods write the bytes.
 
   start(bytes: Uint8Array, at = 0): void {
     this.#bytes = bytes;
@@ -141,7 +141,7 @@ export class Encoder {
     return bytes;
   }
 
-  /** The message in parts, in their order: between them are the records that were not copied. */
+  /** Returns the encoded message as a list of buffers, in which record batches are separate, uncopied entries. */
   finishParts(): readonly Uint8Array[] {
     const apart = this.#apart ?? [];
     const bytes = this.finish();
@@ -500,7 +500,7 @@ export class Decoder {
   }
 }
 
-// The generated codecs use these functions for lists of primitive values.
+// The generated codecs use the functions below for the items of lists of primitive values.
 
 export const sizeInt8 = (): number => 1;
 export const writeInt8 = (item: number, encoder: Encoder): void => encoder.int8(item);

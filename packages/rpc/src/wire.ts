@@ -78,7 +78,7 @@ export class Encoder {
   #bytes: Uint8Array = NO_BYTES;
   #at = 0;
 
-  // The first pass calculates the sizes.
+  // The first pass of encoding: these methods calculate the message's size.
 
   reset(): void {
     this.#sizes.length = 0;
@@ -90,7 +90,7 @@ export class Encoder {
     return this.#sizes.push(0) - 1;
   }
 
-  /** Stores a size in the place that `open` reserved, and returns it including the length prefix. */
+  /** Saves a nested value's size at `place`, an index from `open`. Returns the size including its length prefix. */
   close(place: number, size: number): number {
     this.#sizes[place] = size;
     return varintSize(size) + size;
@@ -102,7 +102,7 @@ export class Encoder {
     return varintSize(size) + size;
   }
 
-  // The second pass writes the bytes.
+  // The second pass of encoding: these methods write the bytes.
 
   start(bytes: Uint8Array): void {
     this.#bytes = bytes;
@@ -323,7 +323,7 @@ export class Decoder {
     return this.at + length;
   }
 
-  /** Checks that a nested message ended where its length said. */
+  /** Throws unless decoding a nested message has stopped exactly at the byte position `end`. */
   close(end: number): void {
     if (this.at !== end) {
       throw new WireError(`a message should end at ${end}, but its last field ends at ${this.at}`);
@@ -414,7 +414,7 @@ export class Decoder {
 
 // --------------------------------------------------------------------------------------------- codecs
 
-/** The functions for one message type; messages that contain it use them too. */
+/** The codec of one protobuf message type, with the methods needed to nest it in other messages. */
 export interface MessageCodec<Message> extends Codec<Message> {
   size(message: Message, encoder: Encoder): number;
   write(message: Message, encoder: Encoder): void;

@@ -19,7 +19,8 @@ export async function follow(
   const headers: Record<string, string> = {};
   while (!signal.aborted) {
     const line = currentLine();
-    // Records are held until an event id follows, because a reconnect would repeat them.
+    // Buffer records until the server sends the next event id. A reconnect resumes from the last
+    // id, so records shown before then would appear twice.
     const pending: string[] = [];
     try {
       const response = await send(line, 'followRecords', input, { signal, headers });

@@ -10,7 +10,7 @@ const RETRY_MS = 500;
 const QUIET_MS = 4_000;
 const ANSWERS_MAX = 50;
 
-/** The state of a request. With both fields, `data` is the last known answer. With neither, it is loading. */
+/** The state of an API request. It is loading if neither field is set. After an error, `data` is the last answer. */
 export interface Query<Data> {
   readonly data?: Data | undefined;
   readonly error?: Error | undefined;

@@ -1,4 +1,4 @@
-/** The dialogs in which users make changes. They live outside the view, so that new data cannot close them. */
+/** The dialogs in which users make changes. They are rendered outside the page, so a data refresh keeps them open. */
 import type { Right } from '@relevo/base/rights';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
@@ -118,7 +118,7 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
     else toast.set(done.done);
     refresh();
   });
-  // A field loses the focus while it is disabled.
+  // Inputs are disabled during a submit, and so lose the focus. Restore it after an error.
   useLayoutEffect(() => {
     if (error) dialog.current?.querySelector('input')?.focus();
   }, [error]);

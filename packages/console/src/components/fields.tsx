@@ -154,7 +154,7 @@ export const optionalNumber = (text: string): number | undefined =>
 export const NUMBERS_PATTERN = '[0-9, ]*';
 export const numbersOf = (text: string): number[] => (text.match(/\d+/g) ?? []).map(Number);
 
-/** Lines of name=value. */
+/** Parses lines of the form `name=value`. Blank lines are skipped. */
 export const pairsOf = (text: string): [string, string][] =>
   text
     .split('\n')

@@ -14,7 +14,7 @@ interface TableProps<Row> {
   readonly rows: readonly Row[];
   readonly columns: (column: Columns<Row>) => readonly Column<Row>[];
   readonly empty?: VNode;
-  /** The prefix of this table's URL parameters. A view's main table has none, and gets the filter box. */
+  /** A prefix for this table's URL parameters. Omit it for a page's main table, which then shows a filter box. */
   readonly id?: string;
   readonly tools?: ComponentChildren;
 }

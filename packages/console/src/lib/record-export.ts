@@ -1,4 +1,4 @@
-/** Records as files. Values are never parsed, so their numbers keep all digits. */
+/** Exports records as files. JSON values are not parsed, so large numbers keep all their digits. */
 import type { ApiRecord } from '@relevo/http-api/api';
 import { shownKey } from './values.ts';
 

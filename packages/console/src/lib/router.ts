@@ -3,7 +3,7 @@ import { Store, useStore } from './store.ts';
 
 const current = new Store(new URL(location.href));
 
-/** Makes links switch the view without a page load, because the broker that served the page may be down. */
+/** Handles link clicks without a page load, which would fail if the broker that served the page is down. */
 export function startRouter(): void {
   addEventListener('popstate', () => current.set(new URL(location.href)));
   addEventListener('click', (event) => {
@@ -32,7 +32,7 @@ export function setParams(changes: Readonly<Record<string, string>>, isStep = fa
   current.set(url);
 }
 
-/** Reads the query. A missing parameter is empty. */
+/** Returns a getter for the URL's query parameters. It gives an empty string for a missing one. */
 export function useParams(): (name: string) => string {
   const { searchParams } = useStore(current);
   return (name) => searchParams.get(name) ?? '';

@@ -40,7 +40,7 @@ export const bytesOf = (text: string, encoding: 'base64' | undefined): Uint8Arra
     ? Uint8Array.from(atob(text), (character) => character.charCodeAt(0))
     : new TextEncoder().encode(text);
 
-/** Decodes a binary key, or returns undefined to show it raw. `format` is `typed`, `raw`, or empty to guess. */
+/** Decodes a record's binary key for display. Returns undefined if the key should be shown as it is. */
 export function shownKey(
   { key, keyEncoding, keySchema }: ApiRecord,
   format: string,

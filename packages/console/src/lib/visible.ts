@@ -1,4 +1,4 @@
-/** Names, records and errors come from anybody. Characters that hide or reorder text are shown by name. */
+/** Replaces invisible and text-reordering characters with visible labels, because displayed data is untrusted. */
 import { options, type ComponentChildren } from 'preact';
 
 /** Matches invisible characters, except tabs, line feeds and the joiners that emoji and some scripts need. */
@@ -18,7 +18,7 @@ function nameOf(character: string): string {
 
 export const visible = (text: string): string => text.replace(HIDDEN, nameOf);
 
-/** Shows leading and trailing white space as symbols. In a record key, all but single inner spaces are shown. */
+/** Makes leading and trailing white space visible. With `isKey`, also inner white space other than one space. */
 export const markSpaces = (text: string, isKey: boolean): string =>
   text.replace(/\s+/g, (run, at: number) =>
     at === 0 || at + run.length === text.length || (isKey && run !== ' ')

@@ -19,9 +19,9 @@ import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
 export const RETAINED_TOPIC = '__relevo_mqtt_retained';
 export const KEYS_TOPIC = '__relevo_idempotency';
-/** Heads the list of queues that have already failed over, because one of their mirrored topics was promoted. */
+/** The warning for queues that have already failed over to this cluster together with another of their topics. */
 export const MOVED_QUEUES = 'these queues have moved with an earlier part';
-/** Heads the list of producers whose open transactions have offset commits that a log truncation would cancel. */
+/** The warning for producers whose uncommitted transactional offsets would be lost by truncating a mirrored topic. */
 export const CUT_PRODUCERS = 'these producers must be fenced first';
 
 interface Fields {
@@ -40,11 +40,11 @@ interface Fields {
     topicId: string;
     partition: number;
     window: StoredWindow;
-    /** Locates the queue's delayed jobs and job results. Missing if the source cluster gave only a start offset. */
+    /** Where the queue's delayed jobs and job results are stored. Missing if only its start offset was mirrored. */
     store?: { storeId: string; topicPartitions: number; lastDelayPage: number };
     deadLetters?: DeadLetterBatch | undefined;
   };
-  /** A chunk of a queue's delayed jobs. Here and in `note`, `bytes` is the value of the coordinator's record. */
+  /** A chunk (page) of a queue's delayed jobs. `bytes` is the value of its record in `__share_group_state`. */
   page: { storeId: string; page: number; bytes: Uint8Array };
   note: { storeId: string; offset: number; kind: number; bytes: Uint8Array };
   settings: { group: string; settings: [string, string][]; owner: string };
@@ -58,7 +58,7 @@ interface Fields {
   position: MqttRow & { offset: number };
 }
 
-/** Identifies a row of an MQTT state table by its row id and the partition of its coordinator. */
+/** Identifies a row of stored MQTT state. `shard` is its partition in the coordinator's internal topic. */
 interface MqttRow {
   rowId: string;
   shard: number;
@@ -92,30 +92,30 @@ export interface AdoptedTopic {
   readonly partitionCount: number;
   readonly isPromoted: boolean;
   startOf(partition: number): number;
-  /** Returns the upper limit, possibly Infinity, for offsets copied from the source cluster into this partition. */
+  /** Returns the value, possibly Infinity, at which consumer offsets mirrored into this partition are capped. */
   endOf(partition: number): number;
 }
 
 /**
- * Gives a coordinator its share of the state that a mirror copied from the source cluster. Applying
- * it is idempotent, even if another attempt runs at the same time or stopped halfway.
+ * A request that a coordinator import state, such as group offsets, that a mirror has copied from
+ * its source cluster. It is idempotent, even if another attempt is running or stopped halfway.
  */
 export interface Adoption {
   readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
   /** The mirrored topics whose state is to be applied, by their topic id in this cluster. */
   readonly topics: ReadonlyMap<string, AdoptedTopic>;
-  /** All local topics of the mirror, by the id of the original topic in the source cluster. */
+  /** All topics that the mirror has copied into this cluster, keyed by their topic id in the source cluster. */
   readonly copies: ReadonlyMap<string, AdoptedTopic>;
   readonly entries: readonly Entry[];
-  /** If true, no offset is changed while that would cancel an offset of an open transaction. */
+  /** If true, no group offsets are changed as long as that would discard an open transaction's offset commit. */
   readonly sparesTransactions: boolean;
   readonly wallMs: number;
   readonly selectsGroup: (group: string) => boolean;
-  /** Reports a warning about `subject`, such as a group, to the operator. Equal texts are merged into one list. */
+  /** Reports a warning about `subject`, such as a group. Subjects with the same `text` are listed together. */
   readonly note: (text: string, subject: string) => void;
 }
 
-/** Returns the local copy of a source topic, or undefined if this adoption does not cover it. */
+/** Returns the local mirror of the source cluster's topic `sourceId`, if its state is being imported now. */
 export const targetOf = (
   { topics, copies }: Adoption,
   sourceId: string,

@@ -1,11 +1,12 @@
 /**
- * Hides records of the coordinators' logs from a mirror that may see only some groups and topics.
- * A record is overwritten in place, so that the mirror can still tell it from a gap of compaction:
+ * Redacts records of the coordinators' logs for a mirror that may see only some groups and topics. They
+ * are overwritten rather than omitted, so that the mirror does not take them as compacted away:
  *
  *     hidden        key 7fff 00…   value 00…
  *     transaction   key 7ffe 00…   value PRODUCER_ID(8) IS_COMMITTING(1) 00…
  *
- * Every transaction keeps its decision, which a failover needs, and loses its id and topics.
+ * A transaction's record keeps only its producer id and whether it is committing, which a failover
+ * needs.
  */
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
@@ -40,7 +41,7 @@ export interface Mask {
   readonly stores: ReadonlySet<string>;
 }
 
-/** Overwrites a record of one of the `MOMENT_TOPICS`, unless the mask shows it. */
+/** Redacts a record of a coordinator's internal topic in place, unless `mask` allows the mirror to see it. */
 export function applyMask(mask: Mask, topic: string, record: CoordinatorRecord): void {
   if (isShown(mask, topic, record)) return;
   const { key, value } = record;
@@ -54,7 +55,7 @@ export function applyMask(mask: Mask, topic: string, record: CoordinatorRecord):
   value[8] = Number(TRANSACTION_STATES[logged.transactionStatus] === 'PrepareCommit');
 }
 
-/** Adds a producer id to `committing` or removes it, according to a redacted `__transaction_state` record. */
+/** Updates `committing`, the producer ids in PrepareCommit, from a redacted `__transaction_state` record. */
 export function replayDecision(committing: Set<number>, { key, value }: CoordinatorRecord): void {
   if (value === null || recordType(key) !== DECISION) return;
   const producerId = Number(viewOf(value).getBigInt64(0));
@@ -73,8 +74,8 @@ function isShown(mask: Mask, topic: string, { key, value }: CoordinatorRecord): 
     const { groupId, topicId } = decodeRecordKey(shareSnapshotRecord, key);
     return mask.showsQueue(groupId, topicId);
   }
-  // Always show tombstones of delayed jobs and job results. Their queue may be deleted, so rights
-  // on it cannot be checked, and they reveal only ids and numbers.
+  // Never hide the tombstones of delayed jobs and job results from a mirror. They reveal only ids
+  // and numbers, and ACLs cannot be checked if their queue has been deleted.
   const showsStore = ({ storeId }: { storeId: string }): boolean =>
     value === null || mask.stores.has(storeId);
   if (type === shareJobNoteRecord.type) return showsStore(decodeRecordKey(shareJobNoteRecord, key));

@@ -1,7 +1,7 @@
 /**
- * Holds state that a mirror has read from its source cluster, as rows grouped by an owner such as a
- * topic. Only the rows of selected owners are output. The others are kept, so that selecting them
- * later needs no second read of the source.
+ * Holds the coordinator state that a mirror has read from its source cluster, as rows grouped by
+ * what they belong to (their owner), such as a topic. Only the rows of mirrored owners are output.
+ * The others are kept, so that mirroring another topic later needs no second read of the source.
  */
 import { packRow } from '../mqtt/table.ts';
 import type { Row } from '../mqtt/table.ts';
@@ -26,7 +26,11 @@ export class SelectedRows {
     for (const [name, row] of rows) this.set(owner, name, row);
   }
 
-  /** Selects `owners`, and yields the rows changed since the last call (null: removed). A key's last value wins. */
+  /**
+   * Yields the changes since the last call in the rows that belong to `owners`, such as the
+   * mirrored topics. A null value removes a row. If a key is yielded twice, the later value
+   * applies.
+   */
   *changes(owners: ReadonlySet<string>): Generator<[string, Uint8Array | null]> {
     yield* this.#changed;
     this.#changed.clear();

@@ -37,12 +37,12 @@ export const offsetKey = (topicId: string, partition: number, group: string): st
   `${topicId} ${partition} ${group}`;
 
 export class StateFold {
-  /** How long each offset had been unchanged when the source cluster removed it, by `offsetKey`. */
+  /** For each committed offset that the source cluster has deleted, how long it had gone unchanged before that. */
   readonly idleMs: Map<string, number> = new Map();
   readonly #selectsGroup: (group: string) => boolean;
   readonly #rows = new SelectedRows();
   readonly #transactions = new TransactionTable();
-  /** The ids of producers in PrepareCommit, from records whose transactional id the source cluster has redacted. */
+  /** The ids of the source cluster's producers in PrepareCommit whose transactional ids are hidden from the mirror. */
   readonly #decided = new Set<number>();
   readonly #pending: PendingOffsets[] = [];
   /** The committed offsets by the storage name of their topic, and then by partition and group. */
@@ -50,7 +50,7 @@ export class StateFold {
   readonly #shares = new ShareStates();
   readonly #changedShares = new Map<string, SharePartitionId>();
   readonly #mqttTopics = new Set<string>();
-  /** The ids of the selected topics, by storage name. */
+  /** The ids of the topics whose state is mirrored, keyed by the topic name used in offset commit records. */
   #ids = new Map<string, string>();
 
   constructor(selectsGroup: (group: string) => boolean) {
@@ -68,7 +68,7 @@ export class StateFold {
     return this.#pending.some(({ all }) => all.some(({ key }) => this.#ids.has(key.topic)));
   }
 
-  /** Returns undefined for a topic whose state is not carried. Call it once for each partition. */
+  /** Creates the reader for one partition (`shard`) of an internal topic. Undefined if mirrors ignore that topic. */
   readerOf(topic: string, shard: number): LogReader | undefined {
     if (topic === TRANSACTIONS_TOPIC)
       return {
@@ -89,13 +89,16 @@ export class StateFold {
     };
   }
 
-  /** Applies the offsets of commits that still lack markers. All logs must be read up to the same moment. */
+  /**
+   * Applies the offset commits of transactions that are in PrepareCommit, without waiting for their
+   * markers. All internal topics must have been read up to the same point in time.
+   */
   finishCommits(): void {
     for (const producerId of this.committing)
       for (const pending of this.#pending) this.#end(pending, producerId, 'commit');
   }
 
-  /** Yields the entries changed since the last call. `facts` adds entries that are in no coordinator's log. */
+  /** Yields the mirrored state that has changed since the last call. `facts` are extra entries to include. */
   *changes(
     topics: readonly SelectedTopic[],
     facts: ReadonlyMap<string, Entry>,
@@ -206,10 +209,10 @@ export class StateFold {
     const name = utf8Decode(key);
     const type = name.slice(0, name.indexOf('/'));
     const rowId = name.slice(type.length + 1);
-    // A will belongs to a connection, and no connection moves to another cluster.
+    // MQTT will messages are not mirrored: they belong to connections, which end at a failover.
     if (type === 'will') return;
     if (type === 'topic') this.#mqttTopics.add(rowId);
-    // The cast is safe, because the entries of these types are defined as the tables' rows.
+    // The cast is safe, because each MQTT `Entry` type has the same fields as the stored row.
     const entry = value && ({ ...unpackRow(value), type, rowId, shard } as Entry);
     const hasNoSession =
       entry?.type === 'client' && (entry.state === 'ended' || entry.expirySeconds === 0);

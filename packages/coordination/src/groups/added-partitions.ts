@@ -12,7 +12,7 @@ import type { Moves } from './partitions.ts';
 import { storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** The most new partitions that one change starts at offset 0. For the rest, the members choose the start. */
+/** The most newly added partitions for which the coordinator commits offset 0 in one rebalance. */
 const ADDED_MAX = 1000;
 
 export interface AddedPartitionsDeps {
@@ -23,7 +23,7 @@ export interface AddedPartitionsDeps {
 /** How many partitions topics had, by topic id. */
 export type PartitionCounts = ReadonlyMap<string, number>;
 
-/** Returns records that commit offset 0 for the partitions in `moved` that were newly added to their topic. */
+/** Returns records that commit offset 0 for partitions that were added to a topic that the group already reads. */
 export function startsOfAdded(
   { before, now }: GroupChange,
   moved: Moves,
@@ -52,7 +52,7 @@ export function startsOfAdded(
   return records;
 }
 
-/** Commits offset 0 for a classic group's new partitions. `before` has the counts at its last assignment. */
+/** Returns records that commit offset 0 for partitions added since a classic group's last assignment. */
 export function startsOfGrown(
   group: string,
   before: PartitionCounts,

@@ -72,9 +72,9 @@ export function* adoptOffsets(
 }
 
 /**
- * Returns a group's pending transactional offset commits for a partition, if truncating its log
- * would cancel them. That happens if one is beyond the new log end, or if the source cluster's
- * offset replaces the group's own.
+ * Returns a group's offset commits in open transactions that would be discarded if this mirrored
+ * partition were truncated. All are discarded if one is beyond the new log end, or if the group's
+ * offset is replaced with that of the source cluster.
  */
 function cancelledAt(
   { phase, selectsGroup }: Adoption,
@@ -101,15 +101,16 @@ function positionOf(
       carried ?? (known && { ...known, offset: topic.startOf(partition), metadata: '' });
     return source && { ...source, origin: 'mirror' };
   }
-  // The mirror may have advanced the group's offset beyond the point in time that is failed over
-  // to. Go back to the source cluster's offset at that time, so that no records are skipped.
+  // This is a failover to an earlier point in time, and the mirror may have advanced the group's
+  // offset since then. Go back to the source cluster's offset at that time, so no record is
+  // skipped.
   const mayBeRaised = known.origin === 'clientWhileMirrored';
   return mayBeRaised && carried && carried.offset < known.offset
     ? { ...known, offset: carried.offset, metadata: carried.metadata }
     : known;
 }
 
-/** Returns each partition in which a group has an offset, here or at the source. */
+/** Returns each (group, mirrored partition) pair that has an offset in this cluster or in the source cluster. */
 function placesOf(
   adoption: Adoption,
   committed: CommittedOffsets,

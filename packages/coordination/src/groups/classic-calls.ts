@@ -30,9 +30,9 @@ export interface JoinGroup {
   /** The protocols that the member supports, in order of preference. */
   readonly protocols: readonly ClassicProtocol[];
   readonly reason: string;
-  /** From version 4: a new member gets an id first, and joins with that. */
+  /** Whether the client understands MEMBER_ID_REQUIRED, and rejoins with the given id (JoinGroup version 4+). */
   readonly acceptsMemberId: boolean;
-  /** From version 9: the leader understands `skipAssignment`. */
+  /** Whether the client, as group leader, can be told not to compute an assignment (JoinGroup version 9+). */
   readonly canSkipAssignment: boolean;
 }
 
@@ -44,7 +44,7 @@ export interface JoinGroupAnswer {
   readonly protocolType: string | undefined;
   readonly protocol: string | undefined;
   readonly leaderId: string;
-  /** True: the leader keeps the assignment that the group has. */
+  /** If true, the group leader must not compute a new assignment, because the current one stays. */
   readonly skipAssignment: boolean;
   /** The members of the group. Only the group leader gets them. */
   readonly members: readonly JoinedMember[];
@@ -85,7 +85,7 @@ export interface LeaveGroup {
 }
 
 export interface LeavingMember {
-  /** Empty: an administrator removes a static member by its instance id. */
+  /** The id of the leaving member. It is empty if an admin tool removes a static member by its instance id. */
   readonly memberId: string;
   readonly instanceId: string | undefined;
   readonly reason: string;

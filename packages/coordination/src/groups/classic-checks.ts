@@ -36,7 +36,7 @@ export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
 
-/** Whether the group can admit the member. If the size limit was lowered, the last to rejoin are left out. */
+/** Whether the member fits within the group's size limit. In a rebalance, only rejoined members count. */
 export function hasRoom(group: ClassicGroup, memberId: string, membersMax: number): boolean {
   const member = group.members.get(memberId);
   if (memberId === '' && group.pendingIds.size >= PENDING_IDS_MAX) return false;

@@ -31,7 +31,7 @@ const NEXT: Readonly<Record<ClassicState, readonly ClassicState[]>> = {
   Stable: ['PreparingRebalance'],
 };
 
-/** The protocol type of Kafka's consumers: the coordinator can read their metadata. */
+/** The protocol type of consumers. Only for this type can the coordinator decode the members' subscriptions. */
 export const CONSUMER_PROTOCOL = 'consumer';
 export const NO_ASSIGNMENT: Uint8Array = new Uint8Array(0);
 
@@ -100,7 +100,7 @@ export class ClassicGroup {
     this.stateSinceMs = nowMs;
   }
 
-  /** Sets the state of a group that was loaded from the log. Stored members always have an assignment. */
+  /** Finishes loading a group from the log. It is Empty or Stable, because only completed rebalances are stored. */
   restore(stateSinceMs: number): void {
     this.#state = this.members.size === 0 ? 'Empty' : 'Stable';
     this.stateSinceMs = stateSinceMs;
@@ -265,7 +265,7 @@ export const sameProtocols = (
     return other !== undefined && other.name === name && bytesEqual(other.metadata, metadata);
   });
 
-/** The topics that the member reads; empty if the coordinator cannot read them. */
+/** Returns the member's subscribed topics, sorted and comma-separated. Empty if they cannot be decoded. */
 export const topicsOf = (group: ClassicGroup, member: ClassicMember): string =>
   (topicsOfSubscription(group.metadataOf(member)) ?? []).toSorted().join();
 

@@ -1,10 +1,9 @@
 /**
- * Classic groups: the members join, wait for each other, and one of them assigns the partitions.
- * See `classic-group.ts` for the states. Rules and error codes are Kafka's.
+ * Coordinates groups of the classic protocol (JoinGroup and SyncGroup), with Kafka's rules and
+ * error codes. See `classic-group.ts` for the states.
  *
- * Only what a restart must find is in the log: the members of the last complete rebalance and their
- * assignment. Joins, waiting calls and timers are kept here, and start anew with another
- * coordinator.
+ * Only the members and the assignment of the last completed rebalance are persisted. Pending
+ * requests and timers are in memory, and are lost when the coordinator changes.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -228,8 +227,9 @@ export class ClassicGroups {
     if (isSettled && this.#store(group, turn) <= GROUP_BYTES_MAX) {
       group.setJoinCall(member, undefined);
       const answer = joinAnswer(group, memberId);
-      // The assignment must not change. A client that lacks `skipAssignment` would compute a new
-      // one if it were named as leader, so it is told the previous leader id.
+      // A restarted static member must not compute a new assignment, even if it is the group
+      // leader. An old client cannot be told to skip that, so it is sent the previous leader id,
+      // and acts as a follower.
       turn.answer(
         call,
         request.canSkipAssignment
@@ -244,7 +244,7 @@ export class ClassicGroups {
   // ---------------------------------------------------------------------------------------
   // rebalance
 
-  /** Starts a rebalance. If one is going on already, ends it when everybody has joined. */
+  /** Starts a rebalance. If the group is already in the join phase, completes that phase if all have rejoined. */
   #rebalance(group: ClassicGroup, reason: string, turn: GroupTurn): void {
     group.history.started(reason, turn.now.wallMs);
     if (group.state === 'PreparingRebalance') {
@@ -281,7 +281,7 @@ export class ClassicGroups {
       if (joinCall === undefined && instanceId === undefined) this.#remove(group, id, turn);
     }
     if (group.members.size > 0 && !group.electJoinedLeader()) {
-      // Only static members that have not rejoined are left. Their sessions will expire.
+      // Only static members are left, and none has rejoined. Wait until they do, or time out.
       this.#wait(group, 'joins', turn.now, group.rebalanceTimeoutMs);
       return;
     }
@@ -426,7 +426,7 @@ export class ClassicGroups {
     this.#rebalance(group, reason, turn);
   }
 
-  /** Rebalances if the group now has fewer members than `before`. Otherwise the join phase may end. */
+  /** Rebalances if the member count has dropped below `before`. Otherwise checks if all members have now joined. */
   #afterRemoval(group: ClassicGroup, before: number, reason: string, turn: GroupTurn): void {
     if (group.members.size < before) this.#rebalance(group, reason, turn);
     else this.#completeIfAllJoined(group, turn);
@@ -450,7 +450,7 @@ export class ClassicGroups {
     member.syncCall = undefined;
   }
 
-  /** Answers a member that waits for its assignment. It could not send heartbeats meanwhile. */
+  /** Answers the member's pending SyncGroup request, if any, and restarts its session timeout. */
   #answerSync(
     group: ClassicGroup,
     member: ClassicMember,
@@ -500,7 +500,8 @@ export class ClassicGroups {
   #expire(group: ClassicGroup, memberId: string, silentMs: number, turn: GroupTurn): void {
     const member = group.members.get(memberId);
     const isWaiting = member?.joinCall !== undefined || member?.syncCall !== undefined;
-    // A member with a pending call cannot send heartbeats. The answer restarts its session.
+    // Do not expire a member that waits for a JoinGroup or SyncGroup response: it cannot send
+    // heartbeats meanwhile.
     if (member !== undefined && isWaiting && !member.isNew) return;
     const before = group.members.size;
     this.#remove(group, memberId, turn);
@@ -562,7 +563,7 @@ export class ClassicGroups {
   // -------------------------------------------------------------------------------------------
   // state
 
-  /** Applies a group record. After loading, a group in memory is newer than its record, and is kept. */
+  /** Applies a group's log record. Unless `isLoading`, it does not overwrite a group in memory, which is newer. */
   replay(record: CoordinatorRecord, isLoading: boolean): void {
     const { id, group } = readClassicGroup(record);
     this.sizes.changed(id);

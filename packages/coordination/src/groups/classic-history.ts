@@ -6,7 +6,7 @@ import type { RebalanceDescription } from './group-calls.ts';
 import { listReasons } from './reasons.ts';
 import { REBALANCES_KEPT } from './rebalance-history.ts';
 
-/** How many of a rebalance's waits between members are kept. The longest ones are chosen. */
+/** A rebalance's history lists at most this many members that waited for another to join, longest wait first. */
 const WAITS_KEPT = 20;
 
 export interface ClassicMove {

@@ -1,10 +1,10 @@
 /**
- * Members of consumer groups that use the classic protocol. The coordinator assigns the partitions,
- * and they take a step towards their target with each rebalance that they notice:
+ * Serves classic-protocol members of a KIP-848 group. The coordinator assigns the partitions, and each
+ * JoinGroup moves the member one step towards its target assignment:
  *
- *   Heartbeat   "rebalance" if there is something to give up or to get
- *   JoinGroup   as a heartbeat of the consumer protocol with everything that the member has
- *   SyncGroup   what it has after that step
+ *   Heartbeat   answers REBALANCE_IN_PROGRESS if the member should give up or get partitions
+ *   JoinGroup   is handled like a KIP-848 heartbeat that reports the member's owned partitions
+ *   SyncGroup   returns the resulting assignment
  *
  * No member waits for another one.
  */
@@ -176,11 +176,11 @@ function leavingMember(
   const member =
     instanceId === undefined ? group.members.get(memberId) : group.withInstance(instanceId);
   if (member === undefined) return 'UNKNOWN_MEMBER_ID';
-  // Without a member id, an administrator removes a static member.
+  // An empty member id is fine: admin tools remove a static member by its instance id alone.
   return memberId !== '' && member.id !== memberId ? 'FENCED_INSTANCE_ID' : member;
 }
 
-/** Throws if another member has taken the place of this one. */
+/** Finds a member. Throws FENCED_INSTANCE_ID if its instance id now belongs to another member id. */
 function knownMember(
   group: ConsumerGroup,
   memberId: string,

@@ -10,7 +10,7 @@ import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord } from '../shard.ts';
 import { ClassicGroup } from './classic-group.ts';
 
-/** The newest version that Kafka writes. */
+/** The newest version of the GroupMetadata record value that Kafka writes. */
 const VALUE_VERSION = 3;
 
 /** The largest stored size of a group. Its records are written together and must fit into one batch. */

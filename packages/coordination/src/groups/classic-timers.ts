@@ -31,7 +31,7 @@ export class ClassicTimers {
     return this.#deadlines.nextMs();
   }
 
-  /** Returns a group that has waited long enough, and for what. */
+  /** Removes one expired rebalance timer, if there is any, and returns it with its group id. */
   take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
       // The broker was frozen, so restart all timers. Clear them first: the queue would still

@@ -65,8 +65,8 @@ function claimOf(group: ClassicGroup, member: ClassicMember, topics: TopicCatalo
 
 /**
  * Returns a classic member's assignment state for the upgrade to KIP-848. `others` are partitions
- * that it owned but is no longer assigned. In a stable group it must still confirm their
- * revocation; during a rebalance it keeps them.
+ * that the member reported as owned, but that are not in its assignment. In a stable group they are
+ * marked as being revoked; during a rebalance they count as still assigned.
  */
 function ownership(
   { state }: ClassicGroup,
@@ -149,7 +149,7 @@ export function assignmentOf(
   return encodeAssignment({ assignedPartitions, userData: null }, subscriptionVersion(metadata));
 }
 
-/** Converts a consumer group to a classic one. Members keep their partitions; their epoch is the generation. */
+/** Converts a KIP-848 group to a classic one. Members keep their partitions. */
 export function downgraded(
   group: ConsumerGroup,
   topics: TopicCatalog,

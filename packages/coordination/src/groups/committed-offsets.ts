@@ -1,20 +1,20 @@
 /**
- * The committed offsets of all groups of a coordinator. There can be millions, so each takes a few
- * numbers in the arrays of its topic, and loading one takes a few microseconds.
+ * The committed offsets of all groups of a coordinator. There can be millions, so they are stored
+ * in arrays of numbers, indexed by partition, rather than as one object each.
  */
 import { ZERO_UUID } from '@relevo/base/ids';
 
-/** Who has written a committed offset. Only offsets with the origin `client` expire. */
+/** Whether a client has committed an offset, or a mirror has copied it. Only `client` offsets expire. */
 export type OffsetOrigin =
   | 'client'
   /** A mirror has copied the offset from the source cluster, and keeps it equal to the offset there. */
   | 'mirror'
-  /** A local consumer has committed in a mirrored topic. The mirror may raise this offset, but not lower it. */
+  /** A consumer in this cluster committed the offset while the topic was mirrored. The mirror may only raise it. */
   | 'clientWhileMirrored';
 
 export interface StoredOffset {
   readonly origin: OffsetOrigin;
-  /** A negative value is a client's placeholder and means no offset. See `OffsetToCommit.canBeMark`. */
+  /** The committed offset. Kafka clients may commit a negative value, which means that there is no offset. */
   readonly offset: number;
   /** The leader epoch that was committed with the offset, or -1 if it is unknown. */
   readonly leaderEpoch: number;
@@ -32,7 +32,7 @@ export interface KnownOffset extends Omit<StoredOffset, 'origin'> {
 
 /** Marks a partition without a committed offset in `#offsets`. No client can commit this value. */
 const NONE = -Infinity;
-/** The estimated heap size of a group's topic, of one partition in it, and of an empty metadata string. */
+/** Heap size estimates for a group's offsets: per topic, per partition, and per metadata string. */
 const [TOPIC_BYTES, PARTITION_BYTES, TEXT_BYTES] = [1_800, 32, 60];
 /** V8 switches a sparse array to a hash table when it has a gap larger than this. */
 const GAP_MAX = 1_024;
@@ -53,7 +53,7 @@ export class TopicOffsets {
   #expiresMs: Map<number, number> | undefined;
   #metadataBytes = 0;
 
-  /** The estimated heap size of these offsets, including the array slots of lower partitions without one. */
+  /** The estimated heap size of the group's offsets in this topic, including unused array slots. */
   get bytes(): number {
     const { length } = this.#offsets;
     const places = length > GAP_MAX + 8 * this.count ? 8 * this.count : length;

@@ -258,7 +258,8 @@ export const CONSUMER_GROUP_REPLAYS: ReadonlyMap<number, Replay> = new Map([
       group.setAssignment(
         memberId,
         value && {
-          // An unknown state comes from a later Kafka version. The member is reconciled again.
+          // Treat a state from a newer Kafka version as `unrevoked`, so that heartbeats recompute
+          // it.
           state: STATES[value.state] ?? 'unrevoked',
           epoch: value.memberEpoch,
           previousEpoch: value.previousMemberEpoch,

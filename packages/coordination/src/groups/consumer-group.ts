@@ -145,7 +145,7 @@ export class ConsumerGroup {
     this.members.set(memberId, { ...(member ?? newMember(memberId)), facts });
   }
 
-  /** Applies a member's assignment record. Undefined releases all its partitions. */
+  /** Applies a member's assignment record. For a tombstone (undefined), the member loses all its partitions. */
   setAssignment(memberId: string, assignment: MemberAssignment | undefined): void {
     const member = this.members.get(memberId);
     if (member !== undefined) {
@@ -172,8 +172,9 @@ export class ConsumerGroup {
   }
 
   /**
-   * Records the member as the owner of these partitions, replacing any other owner. There can be
-   * one during loading, if compaction has removed the record in which it released the partition.
+   * Records the member as the owner of these partitions. During loading they may still seem to have
+   * a previous owner, if compaction has removed the record that released them. That owner is
+   * replaced.
    */
   #own(memberId: string, partitions: OwnedPartitions): void {
     for (const [topicId, partition] of eachPartition(partitions)) {

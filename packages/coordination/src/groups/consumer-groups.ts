@@ -63,9 +63,9 @@ const RIGHTS_CHANGED = 'the rights on topics that match a pattern have changed';
 
 /** Extra inputs of a heartbeat, for groups that migrate between the classic and the consumer protocol. */
 export interface ProtocolMove {
-  /** The caller uses the classic protocol. */
+  /** Set if the request comes from a member that uses the classic protocol. */
   readonly classic?: ClassicFacts;
-  /** The members of the classic group that becomes this one. */
+  /** Set if this heartbeat upgrades a classic group to KIP-848. It has the members to take over. */
   readonly upgrade?: Upgrade | undefined;
 }
 
@@ -256,8 +256,8 @@ export class ConsumerGroups {
       }
       return newMember(memberId);
     }
-    // A static member of the classic protocol does not announce a restart with epoch -2. So a join
-    // with the same instance id replaces it even if it has not left.
+    // A KIP-848 static member announces a restart by leaving with epoch -2, but a classic one
+    // cannot. So with the classic protocol, a join replaces the holder of its instance id at once.
     const isReplaced = member.id !== memberId && (isClassic || member.facts.classic !== undefined);
     if (isJoining && (isReplaced || member.assignment.epoch === AWAY_EPOCH)) {
       const back: GroupMember = {
@@ -379,7 +379,7 @@ export class ConsumerGroups {
     else change.setPattern(pattern, new Set(search.found));
   }
 
-  /** Topics were created, deleted or changed. The groups are checked in slices, by `tick`. */
+  /** Handles created, deleted or changed topics. The affected groups are rebalanced later, a few at a time. */
   topicsChanged(names: ReadonlySet<string>): void {
     for (const group of this.groups.values()) {
       for (const pattern of patternsOf(group)) this.#search(group.id, pattern, names);

@@ -37,7 +37,7 @@ export interface ConsumerHeartbeat {
   readonly assignor: string | undefined;
   readonly owned: readonly Pick<TopicPartitions, 'topicId' | 'partitions'>[] | undefined;
   readonly caller: Caller;
-  /** The user whose ACLs limit what the topic pattern matches. Default: no topic is left out. */
+  /** The member's user. If set, its topic pattern matches only the topics that this user may describe. */
   readonly actor?: Actor;
 }
 
@@ -65,8 +65,8 @@ export interface OffsetToCommit extends CommittedOffset {
   /** The id of the topic that was read, to detect a recreated topic. If missing or empty, it is not checked. */
   readonly topicId?: string;
   /**
-   * Allows an `offset` below 0. It is a mark that clients of the Kafka protocol leave for each other: the group has no
-   * offset, and `fetchOffsets` returns the mark.
+   * Whether `offset` may be negative. Kafka clients commit such values as placeholders. The group
+   * then counts as having no offset, but an offset fetch returns the negative value.
    */
   readonly canBeMark?: boolean;
 }
@@ -79,7 +79,7 @@ export interface OffsetRefusal {
 }
 
 export interface CommitOffsets extends MemberClaim {
-  /** Old clients choose when the offsets expire. Missing: the retention of the broker decides. */
+  /** How long to keep the offsets, which old Kafka clients can choose. Default: the broker's offset retention. */
   readonly retentionMs?: number | undefined;
   readonly offsets: readonly OffsetToCommit[];
 }
@@ -91,7 +91,7 @@ export interface CommitInTransaction extends CommitOffsets {
   readonly isAnonymous: boolean;
 }
 
-/** Identifies one pass in which a mirror copies offsets. A coordinator accepts only the latest pass. */
+/** Identifies one run of a mirror's periodic copying of group offsets. Requests from earlier runs are refused. */
 export interface OffsetRound {
   readonly mirror: string;
   readonly round: string;
@@ -112,9 +112,9 @@ export interface FetchedOffset extends CommittedOffset {
 }
 
 export interface FetchOffsets extends MemberClaim {
-  /** Report the partitions for which an open transaction has an offset. Default: false. */
+  /** Whether to flag a partition as unstable if an open transaction has committed an offset for it. Default: false. */
   readonly requireStable?: boolean;
-  /** Whether offsets that never expire are returned with a special leader epoch, for mirrors. Default: false. */
+  /** Set by mirrors, to have never-expiring offsets returned with the sentinel leader epoch -4. Default: false. */
   readonly marksPermanent?: boolean;
   /** The partitions whose offsets are fetched, or undefined for all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;
@@ -171,7 +171,7 @@ export interface PartitionDescription {
   readonly committed:
     | (Pick<CommittedOffset, 'offset' | 'leaderEpoch' | 'metadata'> & {
         readonly committedMs: number;
-        /** When the offset last changed; repeats do not count. After a failover, it may be the last commit's time. */
+        /** When the committed offset last changed its value. A new coordinator may know only the last commit's time. */
         readonly movedMs: number;
       })
     | undefined;
@@ -186,7 +186,7 @@ export interface RebalanceDescription {
   readonly waits: readonly {
     /** The member that gave up partitions. */
     readonly memberId: string;
-    /** The member that waited for the partitions of `memberId`. */
+    /** The member that had to wait until the member `memberId` was ready. */
     readonly forMemberId: string;
     readonly ms: number;
   }[];
@@ -231,7 +231,7 @@ export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly renewMembers: [readonly MemberInEpoch[], RenewalAnswers];
   readonly commitOffsets: [CommitOffsets, readonly OffsetRefusal[]];
   readonly commitInTransaction: [CommitInTransaction, readonly OffsetRefusal[]];
-  /** Ends a transaction for all groups of the coordinator. */
+  /** Writes a transaction marker, which commits or aborts the producer's pending offsets at this coordinator. */
   readonly writeMarker: [ShardMarker & { readonly transactionVersion: number }, undefined];
   readonly beginOffsetRound: [OffsetRound, undefined];
   /** Stores offsets that a mirror has copied. Returns warnings about those that were not applied. */

@@ -1,6 +1,6 @@
 /**
- * A change of a consumer group while it is being decided: shows the group as it will be, and gives
- * the records that make it so. The group itself stays as it is until they are replayed.
+ * A draft of changes to a consumer group. It shows the group as it will be, and produces the log
+ * records for the changes. The real group changes only when those records are replayed.
  */
 import { assert } from '@relevo/base/assert';
 import { actorKey } from '@relevo/base/rights';
@@ -27,7 +27,7 @@ export class GroupChange {
   epoch: number;
   targetEpoch: number;
   topicsHash: number;
-  /** The records with offsets that the coordinator commits for the group. */
+  /** Offset commit records to write with this change, such as offset 0 for newly added partitions. */
   readonly offsets: CoordinatorRecord[] = [];
   /** These maps hold only the entries that this change modifies. An undefined value marks a removal. */
   readonly #members = new Map<string, GroupMember | undefined>();
@@ -173,7 +173,7 @@ export class GroupChange {
     return false;
   }
 
-  /** Encodes the change. Removed members come first, because others may get their partitions in it. */
+  /** Returns this change's log records. Member removals come first, to free their partitions for the new owners. */
   records(): CoordinatorRecord[] {
     const { id: groupId, members } = this.before;
     const records: CoordinatorRecord[] = [];

@@ -12,7 +12,7 @@ const STEP_BYTES = 250_000;
 const RECORD_OVERHEAD = 32;
 
 export interface GroupDeletionsDeps {
-  /** Throws if there is no such group. */
+  /** Returns the number of members in a group. Throws if there is no such group. */
   readonly memberCount: (group: string) => number;
   readonly offsets: (group: string) => Iterable<CoordinatorRecord>;
   /** Returns the tombstones for everything of the group except its offsets. */

@@ -1,12 +1,11 @@
 /**
- * Finds out which kind of group a call is for. Groups change their kind while members run:
+ * Routes requests to a classic or a KIP-848 ("consumer") group, and converts running groups:
  *
- *   classic → consumer   A member with the consumer protocol joins. The others stay, with what they
- *                        have, and go on with the classic protocol (`classic-members.ts`).
- *   consumer → classic   The last member with the consumer protocol has left, and others are there.
+ *   classic → consumer   A KIP-848 member joins. The other members keep their partitions, and go on
+ *                        using the classic protocol (`classic-members.ts`).
+ *   consumer → classic   The last KIP-848 member has left, and classic members remain.
  *
- * A group without members becomes what its next member needs. Offsets belong to the group's id, so
- * nothing happens to them.
+ * An empty group takes the type of its next member. A conversion does not affect committed offsets.
  */
 import type { CallId, Now } from '../shard.ts';
 import type { ClassicClaim, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';

@@ -99,7 +99,7 @@ export class GroupOffsets {
     return this.#committedBytes + this.#pending.bytes;
   }
 
-  /** Whether a commit has a partition that is new to its group, or much more metadata than before. */
+  /** Whether an offset commit needs more memory, because it has a new partition or much longer metadata. */
   wouldGrow({ group, offsets }: CommitOffsets): boolean {
     const topics = this.committed.topics(group);
     return offsets.some(({ topic, partition, metadata }) => {
@@ -120,8 +120,8 @@ export class GroupOffsets {
     const { retentionMs } = request;
     const expireTimestamp =
       retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, NEVER_MS);
-    // Avoid the record version with an expiry time for offsets that never expire. It has no topic
-    // id, so the offset could later be applied to a new topic of the same name.
+    // Store a never-expiring offset without an expiry time. The only record version with that field
+    // lacks the topic id, so the offset could be applied to a re-created topic of the same name.
     const isPermanent = expireTimestamp === NEVER_MS && this.#topics.hasTimelines?.() === true;
     const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
     const bindings = new Map<string, readonly CoordinatorRecord[]>();
@@ -166,9 +166,9 @@ export class GroupOffsets {
   }
 
   /**
-   * Returns extra records that store the topic id before a commit with an expiry time. That
-   * commit's record version has no topic id, so it could otherwise be applied to another topic of
-   * the same name.
+   * Returns records to write before an offset commit that has an expiry time. The record version
+   * for such commits has no topic id. These records store the id, so that the offset is not applied
+   * to a re-created topic of the same name.
    */
   #binding(key: OffsetCommitKey, value: OffsetCommitValue): readonly CoordinatorRecord[] {
     const offsets = this.committed.topics(key.group).get(key.topic);
@@ -338,7 +338,7 @@ export class GroupOffsets {
     }
   }
 
-  /** Looks for expired offsets, a slice at a time. */
+  /** Checks the next chunk of committed offsets for expiry, and returns the records to write. */
   tick(now: Now): readonly CoordinatorRecord[] {
     if (this.#sweep === undefined) {
       if (now.monotonicMs < this.#nextSweepMs) return [];
@@ -356,8 +356,9 @@ export class GroupOffsets {
   }
 
   /**
-   * Yields tombstones for expired offsets. An empty group is deleted with its last offset. As in
-   * Kafka, one that had no offsets is deleted only by a regular check, not after a topic deletion.
+   * Yields tombstones for expired offsets, and for groups left without members and offsets. As in
+   * Kafka, a group that had no offsets to begin with is deleted only by the periodic check
+   * (`isRegular`), not by the extra check after a topic deletion.
    */
   *#expired(nowMs: number, isRegular: boolean): Generator<readonly CoordinatorRecord[], void> {
     let records: CoordinatorRecord[] = [];
@@ -374,7 +375,8 @@ export class GroupOffsets {
           // Members may have joined during the `yield`, which changes which offsets may expire.
           rules = this.#deps.rulesOf(group);
         }
-        // A tombstone would also cancel the offset in an open transaction.
+        // Skip partitions with an offset commit in an open transaction: a tombstone would cancel
+        // it.
         const expired = this.#expiredOf(topic, offsets, rules, nowMs).filter(
           (partition) => !this.#pending.has({ group, topic, partition }),
         );
@@ -455,7 +457,7 @@ export class GroupOffsets {
     // The topic id is still unknown if there was no commit yet, or only commits without a topic id.
     if (offsets.topicId === ZERO_UUID) offsets.topicId = value.topicId;
     if (value.topicId !== offsets.topicId && value.topicId !== ZERO_UUID) {
-      // Pending offsets of the deleted topic must not replace those of the new one.
+      // The topic was re-created. Drop the offsets that open transactions have for the old topic.
       for (const key of this.#pending.keysOf(group)) {
         this.#pending.drop(key, (pending) => pending.value.topicId === offsets.topicId);
       }

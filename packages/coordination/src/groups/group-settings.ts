@@ -1,4 +1,4 @@
-/** The settings of the group coordinator. Names in quotes are those of the broker's configuration. */
+/** The settings of the group coordinator. */
 export interface GroupSettings {
   /**
    * `group.consumer.session.timeout.ms`: a member of a consumer group that is silent for this long
@@ -6,8 +6,8 @@ export interface GroupSettings {
    */
   readonly consumerSessionTimeoutMs: number;
   /**
-   * `group.consumer.heartbeat.interval.ms`: how often members of consumer groups report. Must be
-   * well below the disconnect grace.
+   * `group.consumer.heartbeat.interval.ms`: how often members of consumer groups send heartbeats.
+   * Must be well below `group.consumer.disconnect.grace.ms`.
    */
   readonly consumerHeartbeatIntervalMs: number;
   /**

@@ -1,10 +1,10 @@
 /**
  * The coordinator of the groups that one partition of `__consumer_offsets` holds:
  *
- *     calls ─┬─ ConsumerGroups   who reads which partitions, decided here
- *            ├─ ClassicGroups    the same, decided by the members
- *            ├─ ShareGroups      the members of queues
- *            └─ GroupOffsets     up to where
+ *     calls ─┬─ ConsumerGroups   KIP-848 groups, whose partitions the coordinator assigns
+ *            ├─ ClassicGroups    classic groups, whose partitions one member assigns
+ *            ├─ ShareGroups      the members of share groups (queues)
+ *            └─ GroupOffsets     committed offsets
  */
 import { ApiError } from '@relevo/base/errors';
 import type { StateSizes } from '@relevo/base/state-budgets';
@@ -73,7 +73,7 @@ type TurnRequest = Extract<
 
 export interface GroupShardDeps {
   readonly topics: TopicCatalog;
-  /** For classic members, which do not choose their ids: a random UUID. */
+  /** Returns a random UUID for the id of a new member of a classic group. */
   readonly newMemberId: () => string;
   /** Returns the session timeout and the heartbeat interval that are configured for a share group. */
   readonly shareTimes: (group: string) => ShareTimes;
@@ -137,7 +137,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     }
   }
 
-  /** Refuses other requests that name a share group, because all group types share one namespace. */
+  /** Refuses a request for a consumer group or classic group if its group id belongs to a share group. */
   #checkType({ kind, request }: GroupRequest): void {
     if (request === undefined || !('group' in request) || isShareCall(kind)) return;
     const code = kind === 'joinGroup' ? 'INCONSISTENT_GROUP_PROTOCOL' : 'GROUP_ID_NOT_FOUND';
@@ -320,8 +320,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   }
 
   /**
-   * Without a controller, only heartbeats and commits are served. A join or leave would move
-   * partitions to new owners, which could not fetch their offsets.
+   * Whether a request is served while no controller is reachable. Only heartbeats and commits are.
+   * Offset fetches are not, so after a join or leave, a partition's new owner could not start.
    */
   worksWithoutController({ kind, request }: GroupRequest): boolean {
     if (kind === 'consumerHeartbeat') return request.memberEpoch > 0;
@@ -402,8 +402,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
       return undefined;
     if (kind === 'joinGroup' ? request.memberId !== '' : request.memberEpoch !== 0)
       return undefined;
-    // Admit a new group only if there is memory for its offsets too, or it could consume but not
-    // commit.
+    // Admit a new group only if there is also memory for its offsets. Otherwise its members could
+    // consume, but not commit.
     const progress = kind === 'shareHeartbeat' ? 'queues' : 'offsets';
     if (!this.#exists(request.group)) return { kinds: ['groups', 'group_members', progress] };
     const group =

@@ -1,4 +1,4 @@
-/** Collects the records, replies and notices that the group coordinator produces for one call or tick. */
+/** Collects the log records, replies and member notifications that result from one request or timer event. */
 import type { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '../shard.ts';
 import type { JoinGroupAnswer, LeftMember, SyncGroupAnswer } from './classic-calls.ts';
@@ -22,7 +22,7 @@ export class GroupTurn {
     this.now = now;
   }
 
-  /** Adds the records and notices of a consumer group's outcome, and answers the call. */
+  /** Adds the result of a consumer group request: its log records, member notifications and response. */
   take(call: CallId, { response, records, notices }: Outcome<Answer>): void {
     this.records.push(...records);
     this.notices.push(...notices);

@@ -1,13 +1,13 @@
 /**
- * Which group is furthest behind in each partition. Retention may wait for it. The answer is needed every few seconds, and
- * there can be a million offsets.
+ * Finds each partition's lowest committed offset over all groups, so that retention can keep unread
+ * records. This must be fast: it runs every few seconds, over up to a million offsets.
  */
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { CommittedOffsets, TopicOffsets } from './committed-offsets.ts';
 import type { LowestOffset } from './group-calls.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** The lowest offset and its group, indexed by partition. A partition that no group reads is a hole. */
+/** Sparse arrays, indexed by partition: the lowest committed offset, and the group that has it. */
 interface LowestInTopic {
   readonly offsets: number[];
   readonly groups: string[];

@@ -1,6 +1,6 @@
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 /**
- * Sessions of group members. They are not replicated: after a failover every member gets a full one.
+ * Tracks the session timeouts of group members. They are in memory only, and restart after a failover.
  *
  *   event                            │ the member is removed unless it sends a heartbeat within
  *   ─────────────────────────────────┼──────────────────────────────────────────────────────────────
@@ -21,7 +21,7 @@ interface Session {
   heardMs: number;
   endsMs: number;
   isDisconnected: boolean;
-  /** The rebalance timeout while the member has to give up partitions. */
+  /** Set while the member must give up partitions: when it was told to, and how long it may take. */
   revocation: { readonly sinceMs: number; readonly timeoutMs: number } | undefined;
 }
 
@@ -29,7 +29,7 @@ export interface Expiry {
   readonly groupId: string;
   readonly memberId: string;
   readonly cause: 'silent' | 'disconnected' | 'keepsPartitions';
-  /** How long the member was silent, or kept the partitions. */
+  /** How long the expired member went without a heartbeat, or without giving up its revoked partitions. */
   readonly afterMs: number;
 }
 
@@ -56,7 +56,7 @@ export class MemberSessions {
     this.#schedule(session);
   }
 
-  /** The member ended its connection without leaving. */
+  /** Shortens the session timeout of a member that has closed its connection without leaving the group. */
   disconnected(groupId: string, memberId: string, nowMs: number): void {
     const session = this.#find(groupId, memberId);
     if (session === undefined || session.isDisconnected) return;

@@ -1,7 +1,8 @@
 /**
- * The offsets of groups in mirrored topics. They do not expire while the topic is mirrored; see `OffsetOrigin`.
- * The first search for expired offsets after the promotion commits each again with the origin `client`, so it
- * gets a full retention time. The copy of a permanent offset stays permanent.
+ * Manages committed offsets in topics that are mirrored from another cluster. They do not expire
+ * during mirroring. Once the topic is promoted (made writable), the next expiry check rewrites them
+ * as ordinary commits, which restarts their retention time. Offsets that never expire at the source
+ * never expire here.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
@@ -15,7 +16,7 @@ import type { OffsetRules } from './offset-rules.ts';
 import type { PendingOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** The byte limit, per group and topic, for the offsets of mirrored topics that one expiry scan rewrites. */
+/** The most bytes of offset records that one expiry check rewrites for one group and one mirrored topic. */
 const RENEWAL_BYTES_MAX = 500_000;
 
 interface MirroredOffsetsDeps {
@@ -28,7 +29,7 @@ interface MirroredOffsetsDeps {
 
 export class MirroredOffsets {
   readonly #deps: MirroredOffsetsDeps;
-  /** The id of each mirror's current offset sync, by mirror name. Requests with any other id are refused. */
+  /** By mirror name, the id of its current run of copying offsets. Requests from earlier runs are refused. */
   readonly #rounds = new Map<string, string>();
 
   constructor(deps: MirroredOffsetsDeps) {
@@ -39,7 +40,10 @@ export class MirroredOffsets {
     this.#rounds.set(mirror, round);
   }
 
-  /** Stores a group's offsets from the source cluster. `isSettled`: its local members' subscriptions are known. */
+  /**
+   * Stores a group's offsets that a mirror has copied from its source cluster. `isSettled` says
+   * whether the subscriptions of the group's members in this cluster are known.
+   */
   copy(
     request: CopyOffsets,
     isSettled: boolean,
@@ -88,7 +92,7 @@ export class MirroredOffsets {
     return { records, response: isAhead ? [warning] : [] };
   }
 
-  /** Keeps the offsets of an idle group from expiring while their topic is mirrored, and undoes that afterwards. */
+  /** Returns records that exempt an idle group's offsets from expiry during mirroring, or end that exemption. */
   renewal(
     group: string,
     topic: string,

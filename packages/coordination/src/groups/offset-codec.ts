@@ -1,6 +1,6 @@
 /**
- * Converts between committed offsets and Kafka's OffsetCommitValue. That format has no field for the
- * origin, so the origin is stored as a leader epoch that no client can commit.
+ * Converts between committed offsets and Kafka's OffsetCommitValue. That format cannot say that an
+ * offset is mirrored, so this is encoded as a negative leader epoch, which no client can commit.
  */
 import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import type { StoredOffset } from './committed-offsets.ts';
@@ -8,7 +8,7 @@ import type { StoredOffset } from './committed-offsets.ts';
 type Origin = StoredOffset['origin'];
 
 const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
-/** Sentinel leader epochs that mark a committed offset as never expiring, by who has written the offset. */
+/** Stored in place of the leader epoch to mark a committed offset as never expiring, and to say who wrote it. */
 const PERMANENT_EPOCH_OF_ORIGIN = { client: -4, mirror: -5, clientWhileMirrored: -6 };
 export const NEVER_MS: number = Number.MAX_SAFE_INTEGER;
 
@@ -31,7 +31,7 @@ export const decodeOffset = (value: OffsetCommitValue): StoredOffset => ({
     value.leaderEpoch <= PERMANENT_EPOCH_OF_ORIGIN.client ? NEVER_MS : value.expireTimestamp,
 });
 
-/** Whether this leader epoch, in a source's answer to a mirror, marks an offset that never expires. */
+/** Whether an offset fetched from a mirror's source cluster has the sentinel leader epoch for "never expires". */
 export const isMarkedPermanent = (leaderEpoch: number): boolean =>
   leaderEpoch === PERMANENT_EPOCH_OF_ORIGIN.client;
 

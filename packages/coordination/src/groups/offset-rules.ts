@@ -1,4 +1,4 @@
-/** What each kind of group says about offsets: who may commit them, and when they expire. */
+/** The rules, for each type of group, on who may commit offsets and when they expire. */
 import { ApiError } from '@relevo/base/errors';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
@@ -16,7 +16,7 @@ export interface OffsetRules {
   checkFetch(claim: MemberClaim): void;
   /** Throws if no offsets may be deleted now. */
   checkDelete(): void;
-  /** Offsets of topics that the group reads are neither deleted nor expire. */
+  /** Whether the group subscribes to the topic. If so, its offsets there cannot be deleted, and do not expire. */
   reads(topic: string): boolean;
   /** When the group stopped reading the partition; 0: unknown. */
   stoppedMs(topicId: string, partition: number): number;
@@ -38,7 +38,10 @@ export const OFFSETS_ONLY: OffsetRules = {
   deletion: () => [],
 };
 
-/** A member commits in its current epoch, or in one in which it already had the partition (invariant G2). */
+/**
+ * The offset rules of a KIP-848 group. A commit with an older member epoch is accepted only for
+ * partitions that the member already owned in that epoch (invariant G2).
+ */
 export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
   let read: ReadonlySet<string> | undefined;
   const memberOf = ({ memberId }: MemberClaim): ReturnType<typeof group.members.get> => {

@@ -1,10 +1,10 @@
 /**
- * An upper bound of the instructions that a regular expression in RE2 syntax compiles to, found
- * without compiling it. Matching takes time in proportion, and repetitions can make it very large:
- * `(.{0,99}){9}`. Character classes that take long to build count as many instructions.
+ * Computes an upper bound for the size of a compiled RE2 pattern, in instructions, without
+ * compiling it. Matching time grows with that size, which is huge for patterns like `(.{0,99}){9}`.
+ * Character classes that are slow to compile add extra instructions.
  *
- * Valid patterns must be split exactly as re2js splits them: what is mistaken for a part of a class
- * or of a quotation is not counted.
+ * Patterns must be tokenized exactly as re2js does it: text that is wrongly taken to be inside
+ * `[…]` or `\Q…\E` would not be counted.
  */
 
 /** A parenthesized group that is still being parsed, or the whole pattern. */
@@ -14,11 +14,11 @@ interface Frame {
   last: number;
 }
 
-/** The instructions that each group costs: its start, its end, and one for empty content. */
+/** The compiled instructions for a regex group `(…)`: its start, its end, and one in case it is empty. */
 const FRAME_SIZE = 3;
 /** A Unicode class counts as this many instructions, because one like `\pL` has hundreds of ranges. */
 const UNICODE_CLASS_SIZE = 50;
-/** To ignore case, re2js visits each character of a range. This many characters count as one instruction. */
+/** Case-insensitive ranges like `[a-z]` are slow to compile, so count one instruction per this many characters. */
 const FOLDS_PER_INSTRUCTION = 4;
 
 const QUOTATION = /\\Q(.*?)(?:\\E|$)/sy;

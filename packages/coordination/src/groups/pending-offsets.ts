@@ -1,6 +1,7 @@
 /**
- * Offset commits in open transactions (KIP-447). One takes effect with its commit marker, unless a
- * later commit for the same partition already has. So the last record wins, as in compaction.
+ * Holds the offset commits of open transactions (KIP-447). Each takes effect when its transaction
+ * commits, unless a commit that is later in the log has taken effect for that partition. So the
+ * last record wins, as in compaction.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
@@ -56,7 +57,7 @@ export class PendingOffsets {
     return result === 'commit' ? own : [];
   }
 
-  /** Forgets pending offsets of a partition; by default all. */
+  /** Discards a partition's offset commits in open transactions: those that `isDropped` selects, or else all. */
   drop(key: OffsetCommitKey, isDropped?: (offset: PendingOffset, index: number) => boolean): void {
     const partitions = this.#groups.get(key.group);
     if (partitions === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * Why partitions moved. Each rebalance is a record with the partitions that got another owner. The
- * last 100 are kept, and older ones as long as a partition has not moved since.
+ * A group's history of rebalances, each with its reason and the partitions that it moved. The last
+ * 100 are kept, plus each older one that was the last to move some partition.
  */
 import { hasPartition } from './partitions.ts';
 import type { RebalanceDescription } from './group-calls.ts';
@@ -46,7 +46,7 @@ export class RebalanceHistory {
     return move === undefined ? '' : (this.#rebalances.get(move.epoch)?.reason ?? '');
   }
 
-  /** The start of the oldest rebalance that is kept; 0: there is none. */
+  /** The start time of the oldest rebalance in the history, or 0 if the history is empty. */
   get beginsMs(): number {
     return this.get(Math.min(...this.epochs()))?.startedMs ?? 0;
   }
@@ -67,7 +67,8 @@ export class RebalanceHistory {
       let moves = this.#lastMoves.get(topicId);
       if (moves === undefined) this.#lastMoves.set(topicId, (moves = new Map()));
       for (const [partition, afterMs] of partitions) {
-        // An earlier rebalance is rewritten when it completes, and must not hide a later move.
+        // A rebalance's record is written again when it completes. Skip the partition if a newer
+        // rebalance has moved it meanwhile.
         if ((moves.get(partition)?.epoch ?? 0) > epoch) continue;
         moves.set(partition, { epoch, atMs: rebalance.startedMs + afterMs });
       }
@@ -75,8 +76,8 @@ export class RebalanceHistory {
   }
 
   /**
-   * Returns the epochs of the old rebalances that can be dropped from the history. One is kept
-   * while it is the latest move of a partition, because it tells why that partition has its owner.
+   * Returns the epochs of the old rebalances that can be dropped from the history. A rebalance is
+   * kept if it was the last to move some partition, because it explains who owns that partition.
    */
   outdatedBy(epoch: number, moved: Moves, topics: { has(topicId: string): boolean }): number[] {
     if (this.#rebalances.size < REBALANCES_KEPT) return [];

@@ -1,6 +1,6 @@
 /**
- * Follows the partitions of a group on their way to new owners: who should be told to send a
- * heartbeat, who waits for whom, and when a rebalance is complete.
+ * Tracks the partitions that a rebalance is moving between members. It determines which members to
+ * prompt for a heartbeat, how long they wait for each other, and when the rebalance is complete.
  */
 import type { ConsumerGroup } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';

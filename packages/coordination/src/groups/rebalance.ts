@@ -1,4 +1,4 @@
-/** Gives a group a new target, because its members, their subscriptions or the topics changed. */
+/** Computes a group's new target assignment after its members, their subscriptions or the topics have changed. */
 import { assert } from '@relevo/base/assert';
 import { startsOfAdded } from './added-partitions.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
@@ -116,7 +116,7 @@ export function hiddenTopics(change: GroupChange, read: Iterable<CatalogTopic>):
 
 const HASH_PRIME = 0x0100_0193;
 
-/** Returns a hash below 2^53 that changes when a topic is created, deleted or grown, or `hidden` changes. */
+/** Hashes the topics' ids and partition counts into 53 bits. `hidden` lists topics that ACLs hide from members. */
 export function hashTopics(topics: Iterable<CatalogTopic>, hidden: readonly string[] = []): number {
   const texts = [...topics].map(({ topicId, partitionCount }) => `${topicId} ${partitionCount}\n`);
   let low = 0x811c_9dc5;

@@ -1,6 +1,6 @@
 /**
- * Moves one member, a step per heartbeat, from the partitions that it has to those that it should
- * have (KIP-848). A partition passes on only when its owner has stopped reading it (G1).
+ * Moves a member towards its target assignment, one step per heartbeat (KIP-848). A partition goes to
+ * its new owner only after the old owner has stopped reading it (invariant G1).
  *
  *   state      │ heartbeat                               │ next
  *   ───────────┼─────────────────────────────────────────┼───────────────────────────────────────
@@ -61,7 +61,7 @@ export function canProgress(current: MemberAssignment, goal: Goal): boolean {
   return next !== current && (next.state === 'unrevoked' || !isSame(current, next));
 }
 
-/** Whether two successive assignments of a member are equal. One is a subset of the other, so sizes suffice. */
+/** Whether two assignments of a member are equal. It compares only sizes, so one must be a subset of the other. */
 const isSame = (a: MemberAssignment, b: MemberAssignment): boolean =>
   countPartitions(a.assigned) === countPartitions(b.assigned) &&
   a.revoking.size === b.revoking.size;
@@ -101,7 +101,7 @@ function step(current: MemberAssignment, goal: Goal): MemberAssignment {
   return isUnchanged(current, next) ? current : next;
 }
 
-/** Whether a step changed nothing, which is common while a member waits for partitions. */
+/** Whether reconciling has left a member's state, epoch and partitions unchanged. */
 const isUnchanged = (current: MemberAssignment, next: MemberAssignment): boolean =>
   current.state === next.state && current.epoch === next.epoch && isSame(current, next);
 

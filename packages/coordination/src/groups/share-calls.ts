@@ -1,4 +1,4 @@
-/** What the group coordinator can be asked about share groups (KIP-932). Any broker passes these calls on. */
+/** The group coordinator's requests for share groups (KIP-932). Other brokers forward them to the coordinator. */
 import type { Caller } from './callers.ts';
 import type { TopicPartitions } from './topic-catalog.ts';
 
@@ -12,7 +12,7 @@ import type { TopicPartitions } from './topic-catalog.ts';
 export interface ShareHeartbeat {
   readonly group: string;
   readonly memberId: string;
-  /** 0 joins, and -1 leaves; both can be repeated. Otherwise the epoch of the last answer. */
+  /** 0 to join, -1 to leave (both are idempotent), otherwise the member epoch from the last response. */
   readonly memberEpoch: number;
   /** The member's rack, or undefined if it has not changed. */
   readonly rack: string | undefined;

@@ -48,7 +48,7 @@ import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
-/** How long an operator's lock keeps members out. It outlasts the calls that a change of offsets needs. */
+/** The timeout of the lock that keeps members from joining a share group while an admin changes its offsets. */
 const LOCK_MS = 30_000;
 /** The most share groups in one partition of `__consumer_offsets`, and also the most locked groups. */
 const GROUPS_MAX = 10_000;
@@ -74,7 +74,7 @@ export class ShareGroups {
   readonly #deps: ShareGroupsDeps;
   readonly #groups = new Map<string, ShareGroup>();
   readonly sizes: GroupSizes<ShareGroup> = new GroupSizes(this.#groups, shareGroupSize);
-  /** The default timeouts are unused, because each heartbeat passes the session timeout of its group. */
+  /** Tracks the members' session timeouts. The zeros are unused: each heartbeat supplies its group's timeout. */
   readonly #sessions = new MemberSessions({ sessionTimeoutMs: 0, disconnectGraceMs: 0 });
   /** The number of locks on each group. An operator takes one to keep members out while changing offsets. */
   readonly #locks = new Map<string, number>();
@@ -86,7 +86,7 @@ export class ShareGroups {
     this.#deps = deps;
   }
 
-  /** Throws if a request for another type of group names a share group. `code` is what its client expects. */
+  /** Throws an ApiError with `code` if the group id belongs to a share group. */
   refuseIfShareGroup(id: string, code: ApiError['code']): void {
     if (!this.#groups.has(id)) return;
     const hint = 'use another group id for consumers, and "relevo queue" to manage this group';
@@ -142,7 +142,7 @@ export class ShareGroups {
     const facts = factsOf(request, before);
     const topics = facts.subscribedTopicNames.flatMap((name) => this.#deps.topics.find(name) ?? []);
     if (known !== undefined && sameFacts(facts, before) && hasAll(known, topics)) {
-      // Clients name their topics again when they may have lost an answer.
+      // A client that may have missed a response resends its topics, so then resend the assignment.
       const knowsIt = memberEpoch === known.memberEpoch && request.topics === undefined;
       const assignment = knowsIt ? undefined : topics.map(allPartitions);
       const response = { memberId, memberEpoch: known.memberEpoch, ...times, assignment };
@@ -199,8 +199,8 @@ export class ShareGroups {
     const topics = [...new Set([...group.topicIds, ...added])].flatMap((topicId) => {
       const topic = this.#deps.topics.byId(topicId);
       if (topic !== undefined) return [allPartitions(topic)];
-      // Keep an unknown topic if it is being added (this broker's metadata may lag), or can be
-      // undeleted.
+      // Keep an unknown topic id if it may just be too new for this broker's metadata, or if the
+      // topic is deleted but can still be restored.
       return added.has(topicId) || this.#deps.topics.isHidden(topicId)
         ? [{ topicId, topic: '', partitions: [] }]
         : [];

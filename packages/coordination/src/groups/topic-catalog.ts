@@ -1,10 +1,10 @@
 import type { CallRefusal } from '../shard.ts';
 
-/** The topics of the cluster, as far as a coordinator needs to know them. Without internal topics. */
+/** What a coordinator needs to know about a topic. Internal topics are not in the catalog. */
 export interface CatalogTopic {
   readonly topicId: string;
   readonly name: string;
-  /** The name in the keys of its committed offsets. Default: `name`. */
+  /** The topic name used in the keys of offset commit records. Default: `name`. */
   readonly storageName?: string;
   readonly partitionCount: number;
   /** Racks of the partition's replicas, without repeats; empty: unknown. */
@@ -23,13 +23,13 @@ export interface TopicCatalog {
   isMirrored?(topicId: string): boolean;
   /** Whether the topic is a mirror's copy, and not yet promoted. Default: false. */
   isReadOnly?(topicId: string): boolean;
-  /** Whether all nodes can read the records of metadata.version 17. Default: false. */
+  /** Whether the cluster is at metadata.version 17 or later. Default: false. */
   hasTimelines?(): boolean;
   /** Returns an error if offsets and queue state in the topic may not change now, as during a cluster switchover. */
   holdOn?(topicId: string, action: string): CallRefusal | undefined;
 }
 
-/** The name under which the offsets of a topic are stored. Empty, which no offset has, if it does not exist. */
+/** Returns the topic name used in offset commit records, or an empty string if the topic does not exist. */
 export function storageNameOf(topics: TopicCatalog, name: string): string {
   const live = topics.find(name);
   return live === undefined ? '' : (live.storageName ?? name);

@@ -29,7 +29,7 @@ export class TopicPatterns {
   readonly #compiled = new Map<string, { readonly compiled: RE2JS; readonly size: number }>();
   #keptSize = 0;
 
-  /** Compiles a pattern from the log. Returns undefined if only another Relevo version accepts it. */
+  /** Compiles a stored pattern. Returns undefined if it is invalid, as when another Relevo version stored it. */
   find(pattern: string): RE2JS | undefined {
     try {
       return this.compile(pattern);
@@ -117,7 +117,7 @@ export class PatternSearch {
     return this.#next >= this.#names.length;
   }
 
-  /** Matches names until the budget of `steps` is used up. Returns the steps that are left. */
+  /** Matches queued topic names against the pattern, within a work budget of `steps`. Returns the unused budget. */
   run(steps: number, topics: TopicCatalog): number {
     let left = steps;
     while (!this.isComplete && left > 0) {

@@ -1,6 +1,7 @@
 /**
- * Leaves out the topics that match a member's pattern, but that it may not describe. Kafka does that with the rights of
- * whichever member makes it resolve the pattern. Here each member has its own, and a change of rights counts at once.
+ * Filters the topics that match a member's subscription pattern down to those that its ACLs let it
+ * describe. Kafka applies one member's ACLs to the whole group. Relevo applies each member's own,
+ * and reacts to ACL changes at once.
  */
 import { actorKey } from '@relevo/base/rights';
 import type { Actor } from '@relevo/base/rights';

@@ -1,6 +1,6 @@
 /**
- * Remembers a text for each idempotency key, until it has not changed for the retention time. Keys and values
- * of its records are UTF-8. A full shard refuses new keys: forgetting one early would allow a duplicate.
+ * Stores a string for each idempotency key, which expires if it is not changed within the retention
+ * time. When full, it refuses new keys, because evicting an old key would allow a duplicate write.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { StateSizes } from '@relevo/base/state-budgets';
@@ -108,6 +108,6 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     return NOTHING;
   }
 
-  /** Does nothing, because this shard answers every call at once. */
+  /** Does nothing: this coordinator answers every call at once, so it has no waiting calls to drop. */
   forget(): void {}
 }

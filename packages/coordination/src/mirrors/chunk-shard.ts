@@ -1,7 +1,7 @@
 /**
- * Stores the coordinator state that mirrors copy from their sources, as numbered chunks of bytes.
- * The metadata says which chunks a mirror still needs, and the shard deletes the others. The key of
- * a record is the text `MIRROR STATE-ID NUMBER`, and its value is the chunk.
+ * Stores the coordinator state that mirrors copy from their source clusters, split into numbered
+ * chunks. Chunks that the cluster metadata no longer refers to are deleted. A record's key is the
+ * text `MIRROR STATE-ID NUMBER`, and its value is the chunk.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
@@ -75,6 +75,6 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
     return NOTHING;
   }
 
-  /** Does nothing, because this shard answers every call at once. */
+  /** Does nothing: this coordinator answers every call at once, so it has no waiting calls to drop. */
   forget(): void {}
 }

@@ -1,4 +1,4 @@
-/** Replaces the retained messages of mirrored topics with the source's, or truncates them with the log. */
+/** Imports the retained MQTT messages of mirrored topics, or rebuilds them after such a topic is truncated. */
 import { cutsLogs, ofType, splitKey, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
 import type { Steps } from '../shard.ts';

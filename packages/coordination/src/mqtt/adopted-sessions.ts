@@ -1,7 +1,7 @@
 /**
- * Takes over the source cluster's MQTT sessions that read mirrored topics. A session is copied as a
- * whole, when the first of its topics fails over. If both clusters have a session for a client id,
- * the one that connected last wins, unless the local one belongs to another user.
+ * Imports from a mirror's source cluster the MQTT sessions that read mirrored topics. A session is
+ * imported whole, as soon as one of its topics fails over. If both clusters have a session for a
+ * client id, the one that connected last wins, unless the local one belongs to another user.
  */
 import { cutsLogs, ofType, splitKey } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
@@ -18,13 +18,13 @@ export interface WholeSession extends SessionState {
 interface Sessions {
   readonly ids: readonly string[];
   readonly find: (clientId: string) => WholeSession | undefined;
-  /** Returns the records that replace or delete a session, and drop its will. */
+  /** Returns log records that replace an MQTT session, or delete it if `session` is missing. Its will is dropped. */
   readonly write: (clientId: string, session?: WholeSession) => CoordinatorRecord[];
   readonly mayReplace: (user: string, session: StoredClient) => boolean;
   readonly userEpoch: (user: string) => number;
 }
 
-/** Maps a topic id to the local topic that takes over its offsets. Undefined drops the offsets. */
+/** Maps a topic id in an MQTT session's offsets to a topic of this cluster, or to undefined to drop those offsets. */
 type Placement = (topicId: string) => Pick<AdoptedTopic, 'topicId' | 'endOf'> | undefined;
 
 export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
@@ -75,8 +75,8 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
   for (const id of cutsLogs(adoption) ? others : []) {
     const session = sessions.find(id);
     if (session === undefined || !reads(session)) continue;
-    // When this cluster becomes the mirror again, delete the sessions that read only mirrored
-    // topics. A session that also reads a local topic still needs its offsets there.
+    // When this cluster goes back to mirroring the other one, delete the MQTT sessions that read
+    // only mirrored topics. A session that also reads another topic still needs its offsets there.
     const hasLeft =
       phase === 'rejoining' && session.progress?.topics.every((name) => copied.has(name)) === true;
     yield sessions.write(id, hasLeft ? undefined : moved(session, inPlace, wallMs));
@@ -104,7 +104,7 @@ export const movedOffsets = (offsets: Offsets, placement: Placement): Offsets =>
     }),
   );
 
-/** Returns the session as offline, with its offsets mapped to this cluster's topics. */
+/** Returns a copy of an MQTT session that is marked offline, with its offsets mapped to this cluster's topics. */
 function moved(
   { client, subscriptions, progress }: WholeSession,
   placement: Placement,

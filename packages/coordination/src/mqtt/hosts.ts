@@ -28,9 +28,9 @@ export class Hosts {
   }
 
   /**
-   * Handles a broker's list of its open MQTT connections. Returns the stored clients that are
-   * missing from the list (`lost`), and the listed connections that have no stored client
-   * (`unknown`).
+   * Compares a broker's list of its open MQTT connections with the coordinator's state. Returns the
+   * clients that are stored as connected but are not listed (`lost`), and the listed connections
+   * that the coordinator does not know (`unknown`).
    */
   heartbeat(
     { host: name, serials, lastSerial }: SessionCalls['heartbeat'][0],

@@ -1,10 +1,12 @@
 /**
- * Messages that must reach the log exactly once: wills, and QoS 2 of persistent sessions. They are stored together
- * with the change of their session. Each partition has a lane with one batch at a time:
+ * Holds the MQTT messages that must be written to their topics exactly once: wills, and QoS 2 messages
+ * of persistent sessions. Each is stored atomically with the change of its session. For each target
+ * partition ("lane"), one batch is written at a time:
  *
  *     stored ──> in a batch with a producer id and epoch of its own ──> written ──> removed
  *
- * A batch is fixed before it is written. So the next coordinator writes the same one, and the log drops the repeat.
+ * A batch's content, producer id and epoch are persisted before it is written. So after a failover, the
+ * new coordinator writes an identical batch, which the log deduplicates.
  */
 import { partitionName } from '@relevo/base/ids';
 import { ofType } from '../carried/entries.ts';

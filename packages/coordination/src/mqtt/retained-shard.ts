@@ -1,8 +1,7 @@
 /**
- * Stores MQTT's retained messages. The coordinator's broker finds them by scanning the topics that
- * hold MQTT messages, and saves them atomically with the offset that it has scanned up to. So a
- * crash loses none, and a subscription can ask for them as of the offsets where its live messages
- * begin.
+ * Stores MQTT's retained messages. This coordinator's broker scans the topics that hold MQTT
+ * messages for records with the retain flag. Those are saved atomically with the scan's offset, so
+ * that after a crash the scan resumes without missing any.
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
@@ -27,9 +26,9 @@ import { Waiters, reply } from './waiters.ts';
 
 const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;
-/** The most MQTT topic names that one call compares with its filter. */
+/** The most retained messages whose MQTT topic names one query matches against its topic filter. */
 const PAGE_NAMES = 5_000;
-/** The estimated heap size of a new retained message whose record is not replayed yet. */
+/** The estimated heap size of a new retained message, used to check the memory limit before storing it. */
 const NEW_NAME_BYTES = 700;
 const DELETIONS_MAX = 250;
 /** The largest retained message. It must fit into one batch with the other records of its write. */
@@ -38,11 +37,17 @@ const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
 export type { RetainedMessage };
 
 export interface RetainedCalls {
-  /** Starts scanning a topic for retained messages at the offsets `ends`. Returns the `ends` of the first call. */
+  /**
+   * Starts scanning a topic for retained messages, from the offsets `ends`. Returns the offsets at
+   * which the scan began, which are those of an earlier call if the topic is already being scanned.
+   */
   follow: [{ readonly topicId: string; readonly ends: Offsets | undefined }, Offsets | null];
   /** Removes the retained messages of a deleted topic. It takes several calls if there are many. */
   unfollow: [{ readonly topicId: string }, null];
-  /** Stores or deletes retained messages found in a log. Returns the MQTT topics over the size limits. Local only. */
+  /**
+   * Stores or deletes the retained messages that a scan of a partition has found. Returns the MQTT
+   * topic names whose messages did not fit. Only the coordinator's own broker may call it.
+   */
   index: [
     {
       readonly partition: string;
@@ -66,7 +71,7 @@ export interface RetainedPage {
   readonly after?: string;
 }
 
-/** The topics that the broker must scan for retained messages. A partition without a position starts at 0. */
+/** The topics to scan for retained messages, and the offset at which each partition's scan resumes (default 0). */
 export interface Followed {
   readonly topicIds: readonly string[];
   readonly positions: Offsets;
@@ -223,13 +228,13 @@ export class RetainedShard implements Shard<
       const fits = !isRefused && growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;
       if (fits) room -= growth;
       else dropped.push(name);
-      // If the new message does not fit, the old one is deleted, because it is outdated.
+      // If a new retained message exceeds the limits, still delete the one that it would replace.
       return this.#messages.write(name, fits ? message : undefined);
     });
     if (records.length === 0) this.#positions.set(partition, offset);
     else records.push(...this.#stored.write(partition, { offset }));
-    // Wake the queries that waited for the scan to reach this offset. The new retained messages are
-    // not applied yet, so they get an empty page, which makes them ask again.
+    // Answer the queries that waited for the log to be scanned up to this offset. The messages just
+    // found are not applied yet, so send an empty page, which makes the caller ask again.
     const woken = this.#finds.answer(({ before, after }) =>
       this.#hasReached(before, { [partition]: offset }) ? { messages: [], after } : undefined,
     );

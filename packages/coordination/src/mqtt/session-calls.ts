@@ -17,15 +17,15 @@ export interface SessionOwner {
   readonly user: string;
   /** Distinguishes the user from a deleted one of the same name. Default: 0. */
   readonly userEpoch?: number;
-  /** Whether the cluster stored a password for the user. Default: false. */
+  /** Whether the user had a password in this cluster when the client last connected. Default: false. */
   readonly hadPassword?: boolean;
 }
 
 export interface StoredClient extends MqttClient, SessionOwner {
-  /** The client's latest connection. Only that connection may change the session. */
+  /** The MQTT client's latest connection. Changes to the session from earlier connections are refused. */
   readonly connection: ConnectionId;
   readonly isResumed: boolean;
-  /** Grows with each connection, so that the leaders of partitions can fence earlier ones. Default: 0. */
+  /** Grows with each connection of the client, so that partition leaders can fence its older ones. Default: 0. */
   readonly epoch?: number;
 }
 
@@ -35,7 +35,7 @@ export interface StoredSubscription {
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
   readonly identifier?: number | undefined;
-  /** The subscription's start offset in each partition. It is dropped once the session has read beyond it. */
+  /** The offset in each partition at which the subscription began. Offsets that the session has passed are removed. */
   readonly from: Offsets;
 }
 
@@ -50,13 +50,13 @@ export interface RetainedMessage {
 /** The retained messages that a new subscription is still to get. */
 export interface RetainedQuery {
   readonly filter: string;
-  /** Only messages below these offsets are returned. Later ones reach the subscriber as live messages. */
+  /** The offsets at which the subscription began. Only retained messages from before them are returned. */
   readonly before: Offsets;
   /** The cursor for paging: only names that sort after this one are returned. */
   readonly after: string;
 }
 
-/** A delivery that is not acknowledged. The message itself is read again when it is needed. */
+/** An MQTT delivery that the client has not acknowledged. Only the message's position is stored, not its content. */
 export interface StoredFlight {
   readonly packetId: number;
   readonly qos: 0 | 1 | 2;
@@ -64,18 +64,21 @@ export interface StoredFlight {
   readonly identifiers: readonly number[];
   readonly partition: string;
   readonly offset: number;
-  /** The name of the retained message, if the delivery comes from the retained store and not from the log. */
+  /** The MQTT topic name, if this delivery is a retained message that is sent for a new subscription. */
   readonly retainedName?: string | undefined;
   /** PUBREC has arrived. */
   readonly isReleased: boolean;
 }
 
 export interface Progress {
-  /** In each partition, the first offset that is neither finished nor in flight. */
+  /** The next offset to deliver to the MQTT client, for each partition. Deliveries in flight are stored separately. */
   readonly positions: Offsets;
-  /** The topics that the session reads. If one of their partitions is not in `positions`, it was created later. */
+  /** The topics that the MQTT session was reading when it was saved. */
   readonly topics: readonly string[];
-  /** The subscriptions that still await retained messages. A missing `before` equals that of the previous entry. */
+  /**
+   * The subscriptions that have yet to get their retained messages. `before` has the offsets at
+   * which a subscription began; it is omitted if it is the same as in the previous entry.
+   */
   readonly retained: readonly (Omit<RetainedQuery, 'before'> & { readonly before?: Offsets })[];
   readonly missedRecords: number;
   readonly flights: readonly StoredFlight[];
@@ -94,10 +97,10 @@ export interface Lane {
   readonly partition: number;
 }
 
-/** A message on its way into the log. */
+/** An MQTT will or QoS 2 message that the coordinator stores until it is written to its topic. */
 export interface OutboxEntry extends Lane {
   readonly clientId: string;
-  /** A fencing epoch. Once this is written, the client's connections with a lower epoch cannot write. Default: 0. */
+  /** Once this message is written, its partition refuses the client's connections with a lower epoch. Default: 0. */
   readonly epoch?: number;
   /** The size of the message as a record in a batch. */
   readonly recordBytes: number;
@@ -123,14 +126,14 @@ export interface OfConnection {
 }
 
 export interface SessionCalls {
-  /** Checks that the user may use this client id. Returns the id's latest connection and, if known, its age. */
+  /** Checks that the user may use this MQTT client id. Returns the latest connection that used the id, if any. */
   admit: [
     Pick<MqttClient, 'clientId' | 'user'>,
     (StoredClient & { readonly ageMs?: number }) | null,
   ];
-  /** Returns the clients whose will has this key, including wills in the outbox. See `will-index.ts`. */
+  /** Returns the MQTT clients that have a certain will message, identified by its `willKey`. */
   withWill: [{ readonly key: string }, readonly StoredClient[]];
-  /** Attaches a new connection to the session, but only if `replaces` is still the session's latest connection. */
+  /** Attaches a new connection to an MQTT session, unless another has connected since the connection `replaces`. */
   connect: [
     {
       readonly client: Omit<StoredClient, 'state' | 'connectedMs' | 'isResumed'>;
@@ -140,7 +143,7 @@ export interface SessionCalls {
     },
     null | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean }),
   ];
-  /** Saves a session atomically; `number` deduplicates retries. False if the connection no longer owns it. */
+  /** Saves an MQTT session atomically and idempotently. Returns false if the connection has lost the session. */
   save: [
     OfConnection & {
       readonly number: number;
@@ -149,9 +152,9 @@ export interface SessionCalls {
       readonly progress: Progress;
       readonly outbox: readonly OutboxEntry[];
       /**
-       * The topics of the QoS 2 messages whose PUBREL this call saves. It is refused while one is
-       * frozen for a cluster switchover: the other cluster would miss the PUBREL, and drop the next
-       * message with that packet id as a duplicate.
+       * The topics of the QoS 2 messages whose PUBREL this call saves. The call is refused while
+       * one of these topics is being switched over to another cluster. That cluster would not learn
+       * of the PUBREL, and would drop the next message with the same packet id as a duplicate.
        */
       readonly releasedTopics?: readonly string[] | undefined;
     },
@@ -167,18 +170,18 @@ export interface SessionCalls {
     },
     null,
   ];
-  /** A broker reports the serial numbers of all its open MQTT connections. Returns those that own no session. */
+  /** Reports the ids of a broker's open MQTT connections. Returns the ids of those that hold no session. */
   heartbeat: [
     { readonly host: string; readonly serials: readonly number[]; readonly lastSerial: number },
     readonly number[],
   ];
-  /** Confirms that the batch `written` is in the log, and returns the partition's next batch of pending messages. */
+  /** Returns the next batch of wills and QoS 2 messages for a partition. `written` confirms the previous batch. */
   nextBatch: [
     {
       readonly lane: Lane;
       readonly written: BatchProducer | undefined;
       readonly producer: BatchProducer;
-      /** True if the last batch was refused for its producer id, so that its messages must go into a new batch. */
+      /** True if the partition refused the previous batch's producer id, so that the batch must be built again. */
       readonly isRefused?: boolean;
       readonly bytesMax: number;
     },
@@ -188,7 +191,10 @@ export interface SessionCalls {
     { readonly clientId: string },
     (SessionState & { readonly client: StoredClient; readonly will: string | undefined }) | null,
   ];
-  /** Ends the session if this is still its latest connection. False: it has a newer one. */
+  /**
+   * Ends an MQTT session. Returns false, and does nothing, if the client has reconnected since the
+   * given connection.
+   */
   delete: [OfConnection, boolean];
   list: [MqttClientQuery, MqttClientList];
   /** Counts the offline sessions whose device was last connected to this broker. */

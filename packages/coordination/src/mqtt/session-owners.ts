@@ -1,9 +1,9 @@
-/** Whom an MQTT session belongs to. It ends with its user, and never passes to another one. */
+/** Checks which user owns an MQTT session. Other users cannot resume it, and it ends when its user is deleted. */
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import type { SessionOwner, StoredClient } from './session-calls.ts';
 
 export interface UserCatalog {
-  /** Maps deleted user names to a number that grows with each deletion. After a change, it returns a new map. */
+  /** Returns the deleted users, each with an epoch that grows at every deletion. A returned map never changes. */
   deleted(): ReadonlyMap<string, number>;
   hasPassword(user: string): boolean;
 }
@@ -28,17 +28,18 @@ export class SessionOwners {
   mayReplace(user: string, session: StoredClient): boolean {
     if (session.user === user || session.user === ANONYMOUS_NAME || this.isDeleted(session))
       return true;
-    // Kafka's tools delete a user's password, not the user. The session stays, as its device may
-    // return with a certificate, but another user may take its client id while it is offline.
+    // Kafka's tools delete only a user's password, and that user's device may still log in with a
+    // certificate. So keep its session, but let another user take the client id while it is
+    // offline.
     const { state, hadPassword = false } = session;
     return state === 'offline' && hadPassword && this.#users?.hasPassword(session.user) === false;
   }
 
   mayResume({ user, userEpoch = 0 }: SessionOwner, session: SessionOwner): boolean {
-    // Devices keep their sessions when logins are turned on.
+    // Any user may resume an anonymous session, so that enabling authentication loses no sessions.
     if (session.user === ANONYMOUS_NAME) return true;
-    // Refuse if the user was deleted since the session began. Either this broker knows that, or the
-    // device's broker does, and has sent a higher `userEpoch`.
+    // Refuse if the user was deleted, and possibly re-created, since the session began. If only the
+    // client's broker knows of that deletion yet, it shows as a higher `userEpoch`.
     return (
       session.user === user && userEpoch <= (session.userEpoch ?? 0) && !this.isDeleted(session)
     );

@@ -1,10 +1,10 @@
 /**
- * The sessions of the MQTT clients whose ids hash to one partition.
+ * Coordinates the MQTT sessions that are stored in one partition of the internal sessions topic.
  *
  *     connected ──(leaves, or its broker is silent)──> offline ──(expires)──> ended ──(a week)──> forgotten
  *         ↑─────────────────────(connects)────────────────┴─────────────────────┘
  *
- * A will moves to the outbox when its delay has passed or the session ends, whichever comes first.
+ * A will message is published when its delay has passed or the session ends, whichever comes first.
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
@@ -69,13 +69,13 @@ interface Change {
   readonly outbox?: readonly OutboxEntry[];
 }
 
-/** The partition for a will that is due; undefined: its user may not publish it any more. */
+/** Chooses the partition for an MQTT will message. Returns undefined if its user may no longer publish it. */
 export type PlaceWill = (will: Will, client: StoredClient) => number | undefined;
 
 /** Returns the error to answer with if the topic is frozen, so that its sessions may not change. */
 type HoldOn = (topic: string) => CallRefusal | undefined;
 
-/** The coordinator of MQTT sessions. Its notices name the partitions for which the outbox has messages. */
+/** The coordinator of MQTT sessions. It notifies its broker when wills or QoS 2 messages wait to be written. */
 export class SessionShard implements Shard<
   RequestOf<SessionCalls>,
   ResponseOf<SessionCalls>,
@@ -246,9 +246,9 @@ export class SessionShard implements Shard<
     if (kind !== 'connect') return undefined;
     const { clientId, expirySeconds } = request.client;
     if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
-    // A non-persistent session gets the more lenient memory limit for existing clients
-    // (`isGrowth`). Its device may just be reconnecting, and its memory is freed when it
-    // disconnects.
+    // `isGrowth` selects the higher memory limit that is meant for existing clients. A
+    // non-persistent session gets it, because its device may just be reconnecting, and its memory
+    // is freed when it disconnects.
     return { kinds: ['mqtt_sessions'], isGrowth: expirySeconds === 0, code: 'THROTTLED' };
   }
 
@@ -310,16 +310,17 @@ export class SessionShard implements Shard<
   }
 
   /**
-   * Returns the topics whose freezing, during a cluster switchover, forbids changing this MQTT
-   * session. Ending it is forbidden too, because the other cluster may already have a copy.
+   * Returns the topics that this MQTT session depends on. While one of them is being switched over
+   * to another cluster, the session must not change or end, as that cluster may already have a
+   * copy.
    */
   #topicsThatHold(client: StoredClient, isKept = false): readonly string[] {
     if (client.expirySeconds === 0) return [];
     const { subscriptions, progress } = this.#stateOf(client);
     const { topics = [], received = [] } = progress ?? {};
     if (isKept || topics.length > 0) return topics;
-    // A session with only shared subscriptions or QoS 2 state is tied to no topic. It is copied
-    // when any MQTT topic switches to the other cluster, so all of them count.
+    // A session with only shared subscriptions or QoS 2 state reads no topic itself. It is copied
+    // to the other cluster when any MQTT topic is switched over, so return all MQTT topics.
     return subscriptions.length + received.length > 0 ? this.#mappedTopics : [];
   }
 
@@ -392,7 +393,7 @@ export class SessionShard implements Shard<
     return this.#age({ ...offline(client, reason, now), expirySeconds }, now, sendsWill);
   }
 
-  /** Stores an offline client. If the time has come, it also sends the will and ends the session. */
+  /** Stores an offline MQTT client. Also publishes its will if that is due, and ends its session if it has expired. */
   #age(client: StoredClient, now: Now, sendsWill = true): Change {
     const { clientId } = client;
     const hasEnded = isExpired(client, now);

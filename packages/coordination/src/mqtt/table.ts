@@ -1,21 +1,21 @@
 /**
- * The records of MQTT's coordinators:
+ * The MQTT coordinators keep their state in tables. Each row is one record in their internal topic:
  *
- *     key   = TABLE "/" ID
- *     value = JSON LF BYTES
+ *     key   = the table's name, "/", the row's id
+ *     value = the row's fields as JSON, a line feed, the row's raw bytes
  */
 import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { CoordinatorRecord } from '../shard.ts';
 
 const LINE_FEED = 0x0a;
 const ROW_BYTES = 300;
-/** The heap size of a byte array, which does not depend on its length. */
+/** The estimated heap size of a Uint8Array object. Its content is outside the heap. */
 const ARRAY_BYTES = 300;
 
-/** The field `bytes` is stored as it is, and the others as JSON. */
+/** A row of an MQTT coordinator's state. The field `bytes` is stored raw, and all other fields as JSON. */
 export type Row = object & { readonly bytes?: Uint8Array };
 
-/** An MQTT message, as it is packed into the `bytes` of a stored entry. */
+/** An MQTT message in the form in which coordinators store it. `name` is its MQTT topic name. */
 export interface PackedRecord {
   readonly name: string;
   readonly headers: readonly (readonly [key: string, base64: string])[];

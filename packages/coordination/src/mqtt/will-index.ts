@@ -3,11 +3,11 @@ import type { OutboxEntry } from './session-calls.ts';
 import { unpackRow } from './table.ts';
 import type { PackedRecord } from './table.ts';
 
-/** If more clients than this have the same will, it is shared by a fleet and identifies no device. */
+/** Devices are recognized by their MQTT will message, unless more clients than this have the same will. */
 const HOLDERS_MAX = 8;
 const FNV_PRIME = 0x01000193;
 
-/** Identifies a will: by its name if it is retained, since those replace each other, else by name and payload. */
+/** Returns a key for comparing MQTT wills: the topic name, plus a hash of the payload unless the will is retained. */
 export function willKey(will: OutboxEntry): string {
   // The cast is safe, because the bytes of an outbox entry are always a packed record.
   const { name, headers, bytes = new Uint8Array() } = unpackRow(will.bytes) as PackedRecord;

@@ -1,7 +1,7 @@
 /**
- * Takes over the source cluster's queue state for mirrored topics. No partition leader can load
- * that state until the topic is promoted, so a worker that connects early does not repeat jobs that
- * the source has finished. Queues that exist only in this cluster are truncated with the log.
+ * Imports the state of queues (share groups) from a mirror's source cluster. The state cannot be
+ * used until the mirrored topic is promoted (made writable), so that no worker repeats jobs that
+ * the source has finished. If the topic is truncated, purely local queues forget the removed jobs.
  */
 import { ZERO_UUID, partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { encodeRecordKey } from '@relevo/kafka-protocol/coordinator-record';
@@ -49,9 +49,9 @@ export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
     if (known !== undefined) others.delete(known);
     const start = Math.min(entry.window.startOffset, topic.endOf(entry.partition));
     if (phase === 'mirroring' && known !== undefined && startOffsetOf(known) === start) continue;
-    // Derive the id under which delayed jobs and results are stored from the source's id and the
-    // local topic id. A retry then gets the same id, and another mirror of the topic a different
-    // one.
+    // `storeId` is the key under which a queue's delayed jobs and results are stored. Derive it
+    // from the source cluster's store id and the local topic id, so that a retry gets the same id,
+    // but a second mirror of the same topic does not.
     const storeId = entry.store
       ? entry.store.storeId.slice(0, 10) + topic.topicId.slice(10)
       : deps.newUuid();
@@ -119,8 +119,8 @@ function* cutOthers(
 }
 
 /**
- * Whether a queue that workers already use in this cluster keeps its state instead of taking the
- * source cluster's. It does during mirroring, but at a failover only if it is ahead of the source.
+ * Whether to keep a queue's local state, because workers already use it in this cluster, rather
+ * than import the source cluster's. At a failover, it is kept only if it is ahead of the source.
  */
 function hasMovedEarly(
   { phase, note }: Adoption,
@@ -156,8 +156,8 @@ function queueRecords(
       `queue "${group}" may repeat jobs from these offsets on`,
       `${partitionName(topic.name, partition)} at ${window.startOffset}`,
     );
-  // Redirect the pending dead-letter batch to the local mirror of its topic. It keeps its producer
-  // id and sequence, so it is deduplicated if the source cluster has already written it.
+  // Send the pending batch of dead letters to this cluster's mirror of the dead-letter topic. The
+  // batch keeps its producer id and sequence, so it is deduplicated if the source has written it.
   const target = batch && copies.get(batch.topicId);
   if (batch && !target)
     note(
@@ -221,8 +221,8 @@ function* storeRecords(
   const own = new Set(stores.values());
   const ifStale = (tombstone: CoordinatorRecord): CoordinatorRecord[] =>
     written.has(tombstone.key.join()) ? [] : [tombstone];
-  // Delete stale delayed jobs by store id, because their share partitions may not be in `states`
-  // yet.
+  // Delete the delayed jobs that are left over from an earlier import. Look them up by `storeId`,
+  // because their share partitions may not exist here yet.
   for (const storeId of own)
     for (const page of [...states.pagesOf({ writer: { storeId } }).numbers()])
       yield ifStale(recordOf(shareDelayPageRecord, { storeId, page }));

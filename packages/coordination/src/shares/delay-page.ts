@@ -1,9 +1,9 @@
 /**
- * Up to 64 delayed jobs. The number of a page is an offset: it has the jobs from there to before the next page. A page has
- * the same bytes in memory and on disk, about 7 per job. For each job, in order of offset:
+ * Encodes a page: a chunk of up to 64 delayed jobs, with about 7 bytes per job both in memory and on
+ * disk. A page's number is the first offset that it covers. For each job, in order of offset:
  *
- *     varlong  its offset, minus that of the job before or the number of the page
- *     varlong  its time, minus that of the job before
+ *     varlong  its offset, minus the previous job's (for the first job, minus the page's number)
+ *     varlong  its due time, minus the previous job's
  *     varint   delivery count
  *     varint   hash of the key, `NO_KEY` or `UNKNOWN_KEY`
  */

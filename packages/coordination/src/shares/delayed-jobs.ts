@@ -1,4 +1,4 @@
-/** The delayed jobs of one share partition: encoded pages, and a heap of the pages by their earliest job. */
+/** The delayed jobs of one share partition, stored in encoded chunks (pages) that a heap orders by due time. */
 import { assert } from '@relevo/base/assert';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { decodePage, encodePage } from './delay-page.ts';
@@ -7,7 +7,7 @@ import { firstIndexWhere } from './offset-ranges.ts';
 import { PageTable } from './page-table.ts';
 import type { StoredPage } from './share-calls.ts';
 
-/** Delayed jobs are stored in chunks (pages). A page is split above the maximum, and merged below the minimum. */
+/** The most delayed jobs in one stored chunk (page). A larger page is split. */
 const PAGE_JOBS_MAX = 64;
 const PAGE_JOBS_MIN = 16;
 
@@ -79,7 +79,7 @@ export class DelayedJobs {
     return job;
   }
 
-  /** Removes the jobs from `from` to before `to` in the first page that has any. Returns how many. */
+  /** Removes delayed jobs with offsets in [from, to), one stored chunk per call. Returns how many it removed. */
   removeSome(from: number, to: number): number {
     const [first] = this.between(from, to);
     if (first === undefined) return 0;
@@ -94,7 +94,7 @@ export class DelayedJobs {
     return before - this.#count;
   }
 
-  /** The jobs from `from` to before `to` that are due by `untilMs`, in order of offset. */
+  /** Yields the delayed jobs with offsets in [from, to) that are due by `untilMs`, in order of offset. */
   *between(from: number, to: number, untilMs: number = Infinity): Generator<DelayedJob> {
     for (let index = this.#indexOf(this.#pageOf(from)); ; index++) {
       const page = this.#numbers[index];
@@ -106,7 +106,7 @@ export class DelayedJobs {
     }
   }
 
-  /** The pages that have changed since the last call. */
+  /** Returns the chunks (pages) of delayed jobs that have changed since the last call, and must be persisted. */
   takeChanges(): StoredPage[] {
     const pages = [...this.#changed];
     this.#changed.clear();
@@ -126,7 +126,7 @@ export class DelayedJobs {
     return this.#numbers[this.#indexOf(offset + 1) - 1] ?? 0;
   }
 
-  /** Stores a page of delayed jobs. An oversized one is split evenly or, if it is the last, into full pages. */
+  /** Stores a chunk (page) of delayed jobs after jobs were added to it, and splits it if it is too large. */
   #storeGrown(page: number, jobs: readonly DelayedJob[]): void {
     const isLast = page >= (this.#numbers.at(-1) ?? 0);
     const size = isLast
@@ -137,7 +137,7 @@ export class DelayedJobs {
     }
   }
 
-  /** Stores a page that has lost jobs. A small page between two others is merged into the previous one. */
+  /** Stores a chunk (page) of delayed jobs after removals. If it is too small, it may be merged into the previous. */
   #storeShrunk(page: number, jobs: readonly DelayedJob[]): void {
     const mustMerge = jobs.length < PAGE_JOBS_MIN && page !== this.#numbers.at(-1);
     const before = mustMerge ? this.#numbers[this.#indexOf(page) - 1] : undefined;

@@ -1,4 +1,4 @@
-/** Which jobs a member gets next: due jobs in order of time, then the others in order of offset. */
+/** Chooses a share group member's next jobs: first those whose delay has ended, then the others by offset. */
 import { isDue } from './job-intake.ts';
 import { NO_KEY } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
@@ -10,9 +10,9 @@ import type { UnfinishedJobs } from './unfinished-jobs.ts';
 export interface Demand {
   readonly member: string;
   readonly maxRecords: number;
-  /** If false, the member may get more than `maxRecords`, up to the end of the last batch. */
+  /** Whether `maxRecords` is a hard limit. If false, it may be exceeded to complete a record batch. */
   readonly isStrict: boolean;
-  /** Only jobs below this offset are handed out. After a leader change, known jobs can briefly be above it. */
+  /** Only jobs below this offset are handed out. A new leader's high watermark can briefly lag behind its jobs. */
   readonly highWatermark: number;
 }
 
@@ -54,8 +54,8 @@ export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules):
 
 /**
  * Whether a job may be crashing its workers: its last delivery was never acknowledged, and it has
- * one attempt left (two, if the limit is above three). A worker gets such jobs one at a time, so
- * that a crash does not use up the last attempts of the innocent ones.
+ * only one attempt left (two, if the delivery limit is above three). A worker gets such jobs one at
+ * a time, so that a crash caused by one does not use up the last attempts of the others.
  */
 function isSuspect({ wasAbandoned, deliveryCount, state }: JobRange, rules: ShareRules): boolean {
   const failures = state === 'acquired' ? deliveryCount - 1 : deliveryCount;

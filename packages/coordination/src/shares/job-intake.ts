@@ -14,9 +14,9 @@ const READ_AHEAD_JOBS = 1_000;
 const WAITING_JOBS_MAX = 10_000;
 /** A queue stops reading its log at this many stored chunks (pages) of delayed jobs: 1.6 to 6.4 million jobs. */
 const DELAY_PAGES_MAX = 100_000;
-/** The most delayed jobs that one call of `scan` takes. */
+/** The most delayed jobs that are added to a share partition from one record batch at a time. */
 const DELAYS_PER_SCAN_MAX = 16_384;
-/** The most delayed jobs that are made available at a time. Key-ordered queues allow more, as many may be blocked. */
+/** The most jobs whose delay has ended that can be available at once. Further ones stay delayed meanwhile. */
 const DUE_JOBS_MAX = 200;
 const ORDERED_DUE_JOBS_MAX = 2_000;
 
@@ -31,7 +31,7 @@ export interface BatchJobs {
   keyAt(index: number): number;
 }
 
-/** Whether to `scan` more of the log. `isStarved`: a member got less than it asked for. */
+/** Whether to read more jobs from the log. `isStarved` means that a member got fewer jobs than it asked for. */
 export function wantsMore(jobs: UnfinishedJobs, isStarved: boolean): boolean {
   if (roomIn(jobs) < READ_AHEAD_JOBS || jobs.delayed.pageCount >= DELAY_PAGES_MAX) return false;
   const { available, due } = jobs.window.counts;
@@ -68,7 +68,7 @@ export function scan(
   for (const run of runs) jobs.window.add(run, { isInOneBatch: true });
   if (delayed.length > 0) jobs.delayed.add(delayed);
   jobs.endOffset = offsets[index] ?? nextOffset;
-  // Available jobs need no write: the next leader finds them in the log.
+  // Adding undelayed jobs need not be persisted, because the next leader reads them from the log.
   if (delayed.length > 0 || jobs.window.ranges.length === 0) jobs.changed();
   return index === offsets.length;
 }
@@ -79,7 +79,7 @@ export function firstUnknownKey({ window }: UnfinishedJobs, rules: ShareRules): 
   return window.ranges.find(({ key }) => key === UNKNOWN_KEY)?.firstOffset;
 }
 
-/** Fills in the unknown keys of jobs from `batch`, which must be the first batch that ends after `from`. */
+/** Fills in jobs' missing key hashes from `batch`, which must be the log's next batch at the offset `from`. */
 export function learnKeys({ window }: UnfinishedJobs, from: number, batch: BatchJobs): void {
   const ranges = window.isolate({ firstOffset: from, lastOffset: batch.nextOffset - 1 });
   for (const offset of ranges.filter(({ key }) => key === UNKNOWN_KEY).flatMap(offsetsOf)) {
@@ -89,7 +89,7 @@ export function learnKeys({ window }: UnfinishedJobs, from: number, batch: Batch
   }
 }
 
-/** Returns when the next delayed job can be made available, in ms since 1970. Infinity while there is no room. */
+/** Returns when the next delayed job is due, in ms since 1970, or Infinity while too many jobs are waiting. */
 export function nextAdmissionMs(jobs: UnfinishedJobs, rules: ShareRules): number {
   const { due, archiving } = jobs.window.counts;
   const dueMax = rules.isOrderedByKey ? ORDERED_DUE_JOBS_MAX : DUE_JOBS_MAX;
@@ -103,16 +103,17 @@ export function admitDue(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number
     if (job === undefined) return;
     const retryMs = rules.isOrderedByKey ? jobs.delayed.retryMsOf(job.key) : undefined;
     if (retryMs === undefined || job.deliveryCount > 0) jobs.window.add(only(job.offset), job);
-    // A failed job with the same key awaits its retry and must run first, so delay this job until
-    // then. Add at least 1 ms, or with equal due times this job would be picked first again.
+    // A failed job with the same key must be retried first, so delay this job until that retry.
+    // Delay it by at least 1 ms, or with equal due times this loop would pick it again.
     else jobs.delayed.add([{ ...job, dueMs: Math.max(retryMs, job.dueMs + 1) }]);
     jobs.changed();
   }
 }
 
 /**
- * Delays due jobs again if a failed job with the same key awaits its retry. Otherwise these blocked
- * jobs could fill the limit on due jobs, and the retry could never become available.
+ * Postpones jobs whose delay has ended, but which must wait for the retry of a failed job with the
+ * same key. Only a limited number of formerly delayed jobs can be available at once, so these
+ * blocked jobs could otherwise leave no room for the retry that they wait for.
  */
 export function postponeBlocked(jobs: UnfinishedJobs): void {
   const { window, delayed } = jobs;

@@ -1,4 +1,4 @@
-/** Errors, progress and results of jobs, on the coordinator. Notes expire, and the oldest ones go when there are too many. */
+/** Stores the errors, progress reports and results of jobs ("notes"), up to a time limit and a size limit. */
 import { utf8Decode } from '@relevo/base/bytes';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
@@ -21,9 +21,9 @@ const KIND = {
   failed: 5,
 } as const;
 const KINDS_OF_UNFINISHED = [KIND.firstError, KIND.lastError, KIND.rejected, KIND.progress];
-/** How long the errors and progress of an unfinished job are kept: longer than the job can be delayed. */
+/** How long an unfinished job's errors and progress are kept. It must exceed the longest delivery delay. */
 const UNFINISHED_MS = 2 * DELAY_MAX_MS;
-/** The estimated memory of a note, without its data. */
+/** The estimated memory overhead of one stored job error, progress report or result. */
 const NOTE_BYTES = 512;
 const FROZEN_BYTES_MIN = 256 * 1024;
 const EVICTIONS_PER_WRITE_MAX = 5_000;
@@ -33,7 +33,7 @@ interface Note extends ShareJobNoteValue {
   readonly key: ShareJobNoteKey;
 }
 
-/** The notes of one job, by kind. */
+/** The stored errors, progress report and result of one job, indexed by the numbers in `KIND`. */
 type NotesOfJob = (ShareJobNoteValue | undefined)[];
 
 interface Shelf {
@@ -43,11 +43,11 @@ interface Shelf {
 
 export class JobNotes {
   readonly #bytesMax: number;
-  /** The errors and progress of unfinished jobs. They are kept apart, so that many job results cannot evict them. */
+  /** The errors and progress of unfinished jobs. They are separate, so finished jobs' results cannot evict them. */
   readonly #ofUnfinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #ofFinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #budgets: StateBudgets | undefined;
-  /** A temporary size limit for stored job results and errors, set while the broker's memory for them is used up. */
+  /** While the broker's memory budget for job results is full, they may not grow beyond this size. */
   #frozenBytes: number | undefined;
 
   constructor(bytesMax: number, budgets?: StateBudgets) {
@@ -55,7 +55,7 @@ export class JobNotes {
     this.#budgets = budgets;
   }
 
-  /** The estimated heap size of all notes. Their data is outside the heap. */
+  /** The estimated heap size of all stored job errors, progress and results. Their payloads are off-heap. */
   get heapBytes(): number {
     return NOTE_BYTES * (this.#ofUnfinished.notes.size + this.#ofFinished.notes.size);
   }

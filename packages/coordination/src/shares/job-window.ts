@@ -20,15 +20,15 @@ interface Facts {
   member: string | undefined;
   /** When the holder's lock expires, in monotonic time. */
   lockedUntilMs: number;
-  /** The id of the `acquire` result (`Grant`) that has locked these records, until they are sent; otherwise 0. */
+  /** While the records are locked for a member but not yet sent, the id of that acquisition; otherwise 0. */
   grant: number;
   /** When the job's delivery delay ended, or 0 if it was not delayed. */
   dueMs: number;
-  /** The hash of the record's key. Unless it is `UNKNOWN_KEY`, the range has exactly one record. */
+  /** The hash of the record's key, or `UNKNOWN_KEY`. An offset range of several records always has `UNKNOWN_KEY`. */
   key: number;
   /** Whether the range is known to lie within one record batch. */
   isInOneBatch: boolean;
-  /** The last attempt ended without an acknowledgement. */
+  /** Whether the job's last delivery ended without an acknowledgement, for example because its lock expired. */
   wasAbandoned: boolean;
   /** Whether the share coordinator may have stored a progress report for the job. */
   hasProgress: boolean;
@@ -91,7 +91,7 @@ export class JobWindow {
     return this.#ranges.slice(this.#indexOf(firstOffset), end);
   }
 
-  /** Splits ranges at both ends of `part`, and returns those within it. */
+  /** Returns the job ranges within the given offsets, after splitting any range that crosses either boundary. */
   isolate({ firstOffset, lastOffset }: OffsetRange): JobRange[] {
     this.#splitBefore(firstOffset);
     this.#splitBefore(lastOffset + 1);

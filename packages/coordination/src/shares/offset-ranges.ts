@@ -23,7 +23,7 @@ export function firstIndexWhere<Item>(
   return low;
 }
 
-/** Appends `range`, or extends the last range if they touch and are alike. */
+/** Appends an offset range to `ranges`, or merges it into the last one if they are adjacent and `areAlike`. */
 export function appendRange<Range extends { firstOffset: number; lastOffset: number }>(
   ranges: Range[],
   range: Range,

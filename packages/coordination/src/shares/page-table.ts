@@ -1,6 +1,6 @@
 /**
- * Pages of delayed jobs by number, in one array. A page changes with each delivery. With an array per page, the old ones
- * would wait for a full garbage collection and need more memory than the jobs.
+ * Stores encoded chunks (pages) of delayed jobs in one shared byte array. Each delivery rewrites a
+ * page, so one array per page would create more garbage than the jobs themselves take memory.
  */
 const LENGTH_BYTES = 2;
 const GROWTH = 1.5;
@@ -31,7 +31,7 @@ export class PageTable {
     return this.#bytes.subarray(at + LENGTH_BYTES, at + LENGTH_BYTES + length);
   }
 
-  /** Copies the bytes. Empty `jobs` delete the page. */
+  /** Stores a copy of an encoded chunk (page) of delayed jobs, or deletes the page if `jobs` is empty. */
   set(page: number, jobs: Uint8Array): void {
     const at = this.#positions.get(page);
     if (jobs.length === 0) {
@@ -47,7 +47,7 @@ export class PageTable {
     }
   }
 
-  /** Moves the pages into a new array without gaps, with room for at least `more` bytes. */
+  /** Compacts the stored data into a new byte array that has at least `more` bytes free. */
   #repack(more: number): void {
     let needed = more;
     for (const page of this.numbers()) needed += LENGTH_BYTES + this.get(page).length;
@@ -62,7 +62,7 @@ export class PageTable {
   }
 }
 
-/** Returns the position after the page. */
+/** Writes `jobs` with a 16-bit length prefix at `at`. Returns the byte position after them. */
 function write(bytes: Uint8Array, at: number, jobs: Uint8Array): number {
   bytes[at] = jobs.length >> 8;
   bytes[at + 1] = jobs.length & 0xff;

@@ -18,7 +18,7 @@ export interface StoredRange extends OffsetRange {
   readonly isDue?: true | undefined;
 }
 
-/** An offset below `endOffset` is finished, unless it is in `ranges` or in a page of delayed jobs. */
+/** A share partition's stored progress. A job below `endOffset` is finished unless it is in `ranges` or delayed. */
 export interface StoredWindow {
   /** The first unfinished offset. */
   readonly startOffset: number;
@@ -27,7 +27,7 @@ export interface StoredWindow {
   readonly ranges: readonly StoredRange[];
 }
 
-/** An encoded page of delayed jobs (see `delay-page.ts`). Empty `jobs` delete the page. */
+/** An encoded chunk (page) of delayed jobs; see `delay-page.ts`. If `jobs` is empty, the page is deleted. */
 export interface StoredPage {
   readonly page: number;
   readonly jobs: Uint8Array;
@@ -48,7 +48,7 @@ export interface JobEvent {
   readonly type: 'error' | 'rejected' | 'progress' | 'accepted' | 'failed' | 'done';
   readonly offset: number;
   readonly deliveryCount: number;
-  /** The error or reason as UTF-8, the progress or the result. */
+  /** Depending on the event's type: the job's error or rejection reason in UTF-8, its progress, or its result. */
   readonly data?: Uint8Array | undefined;
 }
 
@@ -62,7 +62,7 @@ export interface StateChange {
 
 export interface OpenRequest extends SharePartitionId {
   readonly leaderEpoch: number;
-  /** A UUID, new each time that a leader loads the share partition. */
+  /** Identifies the leader as the writer of this state. It picks a new UUID whenever it loads the share partition. */
   readonly writerId: string;
   /** Where the group starts if it has no state yet. If undefined, no state is created. */
   readonly startOffset?: number | undefined;
@@ -87,7 +87,7 @@ export interface WriteRequest extends StateWriter, StateChange {
   readonly resultRetentionMs: number;
 }
 
-/** What the coordinator knows about one job. `state` applies only if the job is finished. */
+/** What the share coordinator has stored about one job. The inherited `state` is valid only for a finished job. */
 export interface JobHistory extends JobStatus {
   readonly firstError?: string | undefined;
   readonly isRejected: boolean;
@@ -106,7 +106,7 @@ interface OfGroup {
 export type ShareCalls = {
   /** Loads a share partition's state for its leader, and bumps the state epoch to fence earlier leaders. */
   readonly open: [OpenRequest, { readonly state?: OpenedState }];
-  /** Returns a limited number of pages of delayed jobs, in order, starting at `fromPage`. */
+  /** Returns the next few stored chunks (pages) of a share partition's delayed jobs, starting at `fromPage`. */
   readonly pages: [StateWriter & { readonly fromPage: number }, readonly StoredPage[]];
   readonly write: [WriteRequest, null];
   /** Fails if the calling leader was fenced, and may no longer write the share partition's state. */
@@ -117,16 +117,19 @@ export type ShareCalls = {
   ];
   readonly describe: [OfGroup, readonly PartitionStart[]];
   readonly reset: [OfGroup & { readonly starts: readonly PartitionStart[] }, null];
-  /** Deletes the state of some partitions, and returns them. Repeat it until there are none. */
+  /** Deletes a share group's state in a limited number of partitions, and returns those. Repeat until it is empty. */
   readonly delete: [
     OfGroup & { readonly topicIds?: readonly string[] | undefined },
     readonly PartitionStart[],
   ];
   /** The share partitions with failed jobs whose dead letters are not written yet. */
   readonly withDeadLetters: [null, readonly SharePartitionId[]];
-  /** Lists the share partitions, each with the id under which its delayed jobs and job results are stored. */
+  /** Lists all share partitions. `storeId` is the key under which one's delayed jobs and job results are stored. */
   readonly stores: [null, readonly (SharePartitionId & { readonly storeId: string })[]];
-  /** For retention: the start offsets of the share partitions that are in `topics` or have ever had delayed jobs. */
+  /**
+   * Returns the share groups' start offsets, so that retention can keep unfinished jobs. It covers
+   * `topics`, and every share partition that has ever had delayed jobs.
+   */
   readonly lowestOffsets: [{ readonly topics: readonly string[] }, readonly LowestOffset[]];
 };
 

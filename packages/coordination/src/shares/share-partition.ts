@@ -1,5 +1,6 @@
 /**
- * One partition as one share group sees it, on the partition's leader (KIP-932). A job has these transitions (S1):
+ * One share group's state in one partition, on the partition's leader (KIP-932). Each record (job) has
+ * these state transitions (invariant S1):
  *
  *     from        event                                   to
  *     (log)       scan                                    available; delayed if it has `relevo-deliver-at`
@@ -12,8 +13,8 @@
  *     acquired    reject, or its last attempt fails       archiving; finished without a dead-letter topic
  *     archiving   its dead letter is written              finished
  *
- * The state in memory is ahead of the stored one. The runtime writes `jobs.takeChange()` in order, and discards the
- * share partition if a write is refused (S4).
+ * Changes are made in memory first. The broker then persists them in order (`jobs.takeChange()`), and
+ * discards the share partition if a write is refused (invariant S4).
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
@@ -43,21 +44,24 @@ import { UnfinishedJobs } from './unfinished-jobs.ts';
  * the workers that got them from the previous leader have time to stop.
  */
 const TAKEOVER_MS = 3_000;
-/** The failure of many records is stored in chunks of this many, so that no single write gets too large. */
+/** Failed records are processed in chunks of this many, so that no write to the share coordinator gets too large. */
 const FAILED_PART_RECORDS = 64;
 /** A stand-in due time for jobs that are loaded as already due. It sorts them before all other delayed jobs. */
 const LONG_AGO_MS = 1;
 const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as const;
 
-/** Records that are locked for a member, but not sent yet. It must be ended with `deliver`. */
+/** Records that are locked for a member, but not sent yet. Every grant must be passed to `deliver`. */
 export interface Grant {
   readonly id: number;
   readonly ranges: readonly OffsetRange[];
-  /** Whether to store the state before sending, so that a failover keeps the jobs' order and failed attempts. */
+  /** Whether this acquisition must be persisted before the records are sent, so that a new leader knows of it. */
   readonly needsWrite: boolean;
 }
 
-/** `abandoned`: the lock ran out or the member is gone. `deleted`: the log lost the record of an unfinished job. */
+/**
+ * The job events that are counted. `abandoned` means that the job's lock expired or its member is
+ * gone. `deleted` means that the record was removed from the log before the job was finished.
+ */
 export type JobOutcome =
   | 'delivered'
   | 'accepted'
@@ -84,13 +88,13 @@ export class SharePartition {
   /** True if the last `acquire` left no job to hand out, and nothing has changed since. */
   #isExhausted = false;
 
-  /** Load the pages into `jobs.delayed`, then call `restore`. */
+  /** Creates an empty share partition. To load stored state, fill `jobs.delayed` and then call `restore`. */
   constructor(rules: ShareRules, count: (outcome: JobOutcome, records: number) => void) {
     this.#rules = rules;
     this.#count = count;
   }
 
-  /** Loads stored state. `graceMs` is how long a member keeps working without hearing from its leader. */
+  /** Loads stored state. `graceMs` is how long members may keep working on jobs from the previous leader. */
   restore(
     { window, deadLetters }: OpenedState,
     { logEndOffset, graceMs }: { readonly logEndOffset: number; readonly graceMs: number },
@@ -129,18 +133,18 @@ export class SharePartition {
     return wantsMore(this.jobs, this.#isExhausted);
   }
 
-  /** In a key-ordered queue, the first offset whose key must still be read. Deliveries wait until there is none. */
+  /** The first offset whose record key must be read from the log before a key-ordered queue can deliver jobs. */
   get firstUnknownKey(): number | undefined {
     return firstUnknownKey(this.jobs, this.#rules);
   }
 
-  /** Takes the next batch of the log. Returns false if not all of its jobs had room. */
+  /** Adds the records of the log's next batch as jobs. Returns false if a limit was reached before its end. */
   scan(batch: BatchJobs, now: Now): boolean {
     this.#isExhausted = false;
     return scan(this.jobs, batch, this.#rules, now.wallMs);
   }
 
-  /** Drops jobs below the new log start, and returns how many. Held jobs can still be acknowledged. */
+  /** Drops the jobs below the new log start offset, except those that a member has acquired. Returns how many. */
   logStartsAt(offset: number): number {
     if (offset <= this.#logStartOffset) return 0;
     this.#logStartOffset = offset;
@@ -202,7 +206,7 @@ export class SharePartition {
     return { id, ranges, needsWrite };
   }
 
-  /** Starts the locks of the granted records below `endOffset`, and returns them. The others are given back. */
+  /** Marks the grant's records below `endOffset` as sent, and returns them. The rest become available again. */
   deliver(grant: Grant, endOffset: number, now: Now): AcquiredRange[] {
     const { window } = this.jobs;
     const delivered: AcquiredRange[] = [];
@@ -277,8 +281,8 @@ export class SharePartition {
         this.#nextExpiryMs = Math.min(this.#nextExpiryMs, range.lockedUntilMs);
         continue;
       }
-      // A job acquired under the previous leader may never have been sent, so that attempt does not
-      // count.
+      // A job without a member was acquired under the previous leader, which may never have sent
+      // it. So release it without counting a delivery attempt.
       if (range.member === undefined) this.#giveBack(range);
       else
         this.#fail(range, {

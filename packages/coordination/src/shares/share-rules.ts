@@ -1,4 +1,4 @@
-/** What the settings of a group mean for its share partitions. */
+/** The delivery rules of a share group, such as its lock duration, delivery limit and retry backoff. */
 export interface ShareRules {
   readonly lockDurationMs: number;
   readonly deliveryCountLimit: number;

@@ -50,7 +50,7 @@ import type { ShareState } from './share-states.ts';
 const SHARE_PARTITIONS_MAX = 100_000;
 const STATE_BYTES = 1_000;
 const PAGES_PER_CALL_MAX = 2_000;
-/** How often expired job results and errors are deleted, and the most tombstones in one such write. */
+/** How often expired job results and errors are deleted. */
 const SWEEP_EVERY_MS = 60_000;
 const SWEEP_RECORDS_MAX = 1_000;
 
@@ -60,7 +60,7 @@ export interface ShareShardDeps {
   readonly stateBudgets?: StateBudgets;
 }
 
-/** The result of handling a call. Its notifications report share groups' new start offsets to log retention. */
+/** The result of a share coordinator call. It can announce new start offsets, which log retention needs. */
 type ShareDecision = Decision<ResponseOf<ShareCalls>, LowestOffset>;
 
 interface Answer<Kind extends keyof ShareCalls = keyof ShareCalls> {
@@ -229,7 +229,10 @@ export class ShareShard implements Shard<
     if (hold !== undefined) throw new ApiError(hold.code, hold.message);
   }
 
-  /** Returns a share partition's initial state. A partition added after the group began its topic starts at 0. */
+  /**
+   * Returns a share partition's initial state. It starts at offset 0 if the partition was added to
+   * a topic that the group was already reading.
+   */
   #firstWindow({ group, topicId, partition, startOffset }: OpenRequest): StoredWindow | undefined {
     if (startOffset === undefined) return undefined;
     const wasAdded = this.#states
@@ -316,7 +319,7 @@ export class ShareShard implements Shard<
     throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
   }
 
-  /** State is created only for known topics, so an unknown one was deleted. */
+  /** Whether the share partition's topic still exists. */
   #hasTopic({ key }: ShareState): boolean {
     return this.#deps.topics.byId(key.topicId) !== undefined;
   }
@@ -326,8 +329,8 @@ export class ShareShard implements Shard<
       const { groupId: group, topicId, partition } = state.key;
       const topic = this.#deps.topics.byId(topicId)?.name ?? '';
       const offset = startOffsetOf(state);
-      // Protect the log from retention if the queue has ever had delayed jobs: unread records may
-      // be delayed too.
+      // If the queue has ever had delayed jobs, always report its start offset, so that retention
+      // does not delete jobs before they are due.
       const hasDelayed = state.writer.lastDelayPage >= 0;
       return topics.has(topic) || hasDelayed ? [{ group, topic, partition, offset }] : [];
     });

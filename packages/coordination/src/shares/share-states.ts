@@ -1,11 +1,12 @@
 /**
  * The stored share partitions of one coordinator. Each has up to three records with the same key fields:
  *
- *     ShareSnapshot   its window and its epochs
+ *     ShareSnapshot   the states of its offset ranges, and its epochs
  *     ShareUpdate     ALL changes since that snapshot, because compaction keeps only the last update
- *     ShareWriter     who may write, the last write, and the id of its store
+ *     ShareWriter     which leader may write, the number of its last write, and the store id
  *
- * Pages of delayed jobs and notes belong to a store. A reset takes a new store, and the old one is deleted bit by bit.
+ * Delayed jobs and job results are separate records, keyed by the store id. An offset reset picks a new
+ * store id, and the records of the old one are deleted gradually.
  */
 import {
   decodeRecordKey,
@@ -29,7 +30,7 @@ import { PageTable } from './page-table.ts';
 import type { SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
 import { batchesOf, changedBatches, isArchiving, windowOf } from './state-batches.ts';
 
-/** The types of a share partition's three records. */
+/** The types of the `__share_group_state` records that hold a share partition's state. */
 export const WINDOW_TYPES: readonly number[] = [
   shareSnapshotRecord,
   shareUpdateRecord,
@@ -80,7 +81,7 @@ export class ShareStates {
     return this.#pages.get(writer.storeId) ?? new PageTable();
   }
 
-  /** Yields tombstones for the pages of delayed jobs whose store is not in `usedStores`. */
+  /** Yields tombstones for stored delayed jobs that no share partition refers to any more, as after a reset. */
   *unusedPages(usedStores: ReadonlySet<string>): Generator<CoordinatorRecord> {
     for (const [storeId, pages] of this.#pages) {
       if (usedStores.has(storeId)) continue;
@@ -133,8 +134,8 @@ export const storedWindow = (state: ShareState): StoredWindow =>
 
 export function hasDeadLetters(state: ShareState): boolean {
   if (state.update?.stateBatches.some(isArchiving) === true) return true;
-  // The snapshot's pending dead letters may have been written since, so check the up-to-date state
-  // too.
+  // The snapshot may list jobs as waiting for the dead-letter topic (`archiving`) that a later
+  // update has finished. So also check the two combined.
   return (
     state.snapshot.stateBatches.some(isArchiving) &&
     storedWindow(state).ranges.some((range) => range.state === 'archiving')
@@ -146,7 +147,7 @@ export const valueIn = <Key, Value>(
   { value }: CoordinatorRecord,
 ): Value | undefined => (value === null ? undefined : decodeRecordValue(kind, value));
 
-/** Returns the ShareSnapshot record that replaces `before`. It keeps the state epoch and the leader epoch. */
+/** Returns the ShareSnapshot record that follows the snapshot `before`, with the same state and leader epochs. */
 export function snapshotRecord(
   key: ShareSnapshotKey,
   before: ShareSnapshotValue,

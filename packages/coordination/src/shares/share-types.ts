@@ -11,11 +11,11 @@ export interface AcquiredRange extends OffsetRange {
   readonly deliveryCount: number;
 }
 
-/** What the holder does with a range of records. */
+/** How a share group member acknowledges a range of records that it has acquired. */
 export type AcknowledgeAction =
-  /** The job is done. `result` is for a range of one record. */
+  /** The job is done. A `result` is allowed only if a single record is acknowledged. */
   | { readonly type: 'accept'; readonly result?: Uint8Array | undefined }
-  /** The attempt has failed. The job comes again after `delayMs`; default: the back-off of the group. */
+  /** The attempt has failed. The job is redelivered after `delayMs`, by default after the group's retry backoff. */
   | {
       readonly type: 'release';
       readonly delayMs?: number | undefined;
@@ -27,15 +27,15 @@ export type AcknowledgeAction =
   | { readonly type: 'gap' }
   /** Restarts the lock's timeout (KIP-1222). */
   | { readonly type: 'renew' }
-  /** Stores the progress of one record, and starts its lock again. */
+  /** Stores a worker's progress report for one job, and restarts the job's lock timeout. */
   | { readonly type: 'progress'; readonly progress: Uint8Array }
-  /** The member has not started the job. It comes again at once, and the attempt does not count. */
+  /** The member has not started the job. It is available again at once, and this delivery is not counted. */
   | { readonly type: 'giveBack' };
 
 export type Acknowledgement = OffsetRange & AcknowledgeAction;
 
 export type JobState =
-  /** The log does not reach this offset, or the group has never read the partition. */
+  /** The job's offset is beyond the log end, or the group has never read the partition. */
   | 'unknown'
   | 'waiting'
   | 'delayed'
@@ -44,7 +44,7 @@ export type JobState =
   | 'accepted'
   /** Rejected or out of attempts. */
   | 'failed'
-  /** The job will not come again, and no more is known: it has no result, its result has expired, or it was skipped. */
+  /** The job is finished, but no outcome is stored: it had no result, its result has expired, or it was skipped. */
   | 'done';
 
 export interface JobStatus {

@@ -51,7 +51,7 @@ export function changedBatches(
   });
 }
 
-/** Rebuilds a share partition's in-flight jobs from the state batches of a ShareSnapshot and a ShareUpdate. */
+/** Rebuilds a share partition's state by applying a ShareUpdate record's offset ranges over a ShareSnapshot's. */
 export function windowOf(
   startOffset: number,
   snapshot: readonly StateBatch[],

@@ -1,4 +1,4 @@
-/** The lasting state of a share partition on its leader, and the changes of it that are not written yet. */
+/** A leader's view of a share partition's unfinished jobs, and the changes that it has yet to persist. */
 import { DelayedJobs } from './delayed-jobs.ts';
 import { JobWindow } from './job-window.ts';
 import { offsetsOf, sizeOf } from './offset-ranges.ts';
@@ -7,10 +7,10 @@ import type { AcquiredRange, JobStatus } from './share-types.ts';
 
 /** The target size of one write to the share coordinator. Further changes go into the next write. */
 const CHANGE_BYTES_MAX = 512 * 1024;
-/** The estimated stored size of a large page of delayed jobs, and of an event without its data. */
+/** The estimated stored size of a full chunk (page) of delayed jobs. */
 const PAGE_BYTES = 1_024;
 const EVENT_BYTES = 256;
-/** The record of a failed job includes its last error. */
+/** The estimated size of the record that stores a job's final failure, including its last error text. */
 const FAILED_EVENT_BYTES = 2_048;
 
 export class UnfinishedJobs {
@@ -34,7 +34,7 @@ export class UnfinishedJobs {
     return this.#sealed.length + (this.#isChanged ? 1 : 0);
   }
 
-  /** Adds an event for each job of the range to the next write. */
+  /** Queues an event, such as an error or a result, for each job in `range`, to be sent to the share coordinator. */
   report(type: JobEvent['type'], range: AcquiredRange, data?: Uint8Array): void {
     const { deliveryCount } = range;
     for (const offset of offsetsOf(range)) this.#events.push({ type, offset, deliveryCount, data });
@@ -42,19 +42,19 @@ export class UnfinishedJobs {
     this.#eventBytes += sizeOf(range) * bytes;
   }
 
-  /** Marks the state as dirty. It may take a snapshot, so do not call it halfway through moving a job. */
+  /** Marks the state as needing to be persisted. This may snapshot it, so call it only when it is consistent. */
   changed(): void {
     this.#isChanged = true;
     const bytes = this.#eventBytes + this.delayed.changedPageCount * PAGE_BYTES;
     if (bytes >= CHANGE_BYTES_MAX) this.#sealed.push(this.#seal());
   }
 
-  /** Returns the next state change for the share coordinator, if any. Changes must be stored in this order. */
+  /** Returns the next change to send to the share coordinator, if any. Send changes in the order returned. */
   takeChange(): StateChange | undefined {
     return this.#sealed.shift() ?? (this.#isChanged ? this.#seal() : undefined);
   }
 
-  /** Forgets the jobs from `from` to before `to`, except acquired ones. Returns how many. */
+  /** Drops the jobs with offsets in [from, to), except those that a member has acquired. Returns how many. */
   drop(from: number, to: number): number {
     let dropped = 0;
     for (const range of this.window.isolate({ firstOffset: from, lastOffset: to - 1 })) {

@@ -36,7 +36,7 @@ export interface AddPartitions extends ProducerClaim {
 export interface EndTransaction extends ProducerClaim {
   readonly result: TransactionResult;
   readonly version: 1 | 2;
-  /** An unused producer id if the epoch is `PRODUCER_EPOCH_MAX`; otherwise -1. */
+  /** A new producer id to switch to if the producer's epoch has reached its maximum; otherwise -1. */
   readonly spareProducerId: number;
 }
 
@@ -65,12 +65,12 @@ export interface TransactionCounts {
   readonly oldestMs: number;
 }
 
-/** Asks the broker to write markers. It is repeated until the broker answers with `markersWritten`. */
+/** The coordinator's request that its broker write a transaction's markers. It is repeated until confirmed. */
 export interface MarkerOrder extends ProducerClaim {
-  /** Identifies this request for markers. It stays the same in retries, and differs between transactions. */
+  /** Identifies this request to write a transaction's markers. Retries have the same id. */
   readonly orderId: number;
   readonly result: TransactionResult;
-  /** What has ended the transaction. An abort by a new producer with the same transactional id is `producer`. */
+  /** Who or what ended the transaction. `producer` includes a new producer that took over the transactional id. */
   readonly cause: BumpCause;
   readonly version: number;
   readonly topics: readonly TopicPartitions[];
@@ -79,11 +79,11 @@ export interface MarkerOrder extends ProducerClaim {
 export interface TransactionCalls {
   initProducer: [InitProducer, ProducerIdentity];
   addPartitions: [AddPartitions, undefined];
-  /** Returns the identity for the next transaction. */
+  /** Commits or aborts a transaction. Returns the producer id and epoch to use for the next one. */
   endTransaction: [EndTransaction, ProducerIdentity];
   /**
-   * Aborts a transaction for an operator. `isCut` also fences its producer for good, before a
-   * mirror truncates logs. Coordinators of older versions ignore `isCut`.
+   * Aborts a transaction for an operator. With `isCut`, the producer id is also fenced permanently,
+   * which is needed before a mirror truncates its records. Older coordinators ignore `isCut`.
    */
   abortTransaction: [
     OfTransaction & { readonly isCut?: boolean | undefined },

@@ -6,7 +6,7 @@ import type {
 } from './transaction-calls.ts';
 import type { LoggedTransaction, TransactionTable } from './transaction-table.ts';
 
-/** A list must fit into one message between brokers. This is room for about 20,000 ids. */
+/** The size limit for a list of transactions (about 20,000), which must fit into one RPC between brokers. */
 const LIST_CHARACTERS_MAX = 4_000_000;
 const ENTRY_CHARACTERS = 170;
 

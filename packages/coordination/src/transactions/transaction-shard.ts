@@ -1,8 +1,9 @@
 /**
- * Coordinates the transactions of one partition of `__transaction_state`. `transitions.ts` has the rules. This file adds
- * what is not in the log: deadlines, waiting calls, and the progress of markers.
+ * Coordinates the transactions of one partition of `__transaction_state`. `transitions.ts` has the
+ * state machine; this file adds timeouts, waiting requests, and the tracking of markers.
  *
- * Markers are ordered with a notice. The runtime delivers it only when the decision is committed (T1).
+ * The broker is asked to write a transaction's markers only after its PrepareCommit or PrepareAbort
+ * record is replicated (invariant T1).
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
@@ -33,14 +34,15 @@ import {
 import type { Step } from './transitions.ts';
 import { WaitingCalls } from './waiting-calls.ts';
 
-/** A request to write transaction markers may be lost, so it is repeated at this interval. */
+/** How often the coordinator repeats its request to write a transaction's markers, in case it was lost. */
 const REORDER_MS = 1_000;
 /**
- * How long a CompleteCommit or CompleteAbort record is held back, so that it can share an append
- * with the start of the producer's next transaction. This does not delay consumers.
+ * How long a CompleteCommit or CompleteAbort record may wait to be appended together with the start
+ * of the producer's next transaction. Consumers are not delayed, as the markers are already
+ * written.
  */
 const COMPLETE_LINGER_MS = 50;
-/** A tick stops after this many deadlines, or bytes of records. */
+/** The most expired timers that the transaction coordinator handles at a time. */
 const TICK_DEADLINES_MAX = 1_000;
 const TICK_BYTES_MAX = 512 * 1024;
 
@@ -54,11 +56,11 @@ export interface TransactionSettings {
 }
 
 export interface TransactionShardDeps {
-  /** The storage name of the topic; undefined: this broker does not know the partition. */
+  /** Returns the topic's permanent on-disk name, or undefined if this broker does not know the partition. */
   readonly topicOf: (topicId: string, partition: number) => string | undefined;
-  /** The name under which tools see a topic. */
+  /** Maps a topic's permanent on-disk name to the name that clients see. */
   readonly nameOf: (storageName: string) => string;
-  /** Returns an id for a request to write markers. It is unique among all shards of this process. */
+  /** Returns an id, unique within this process, for a request to write a transaction's markers. */
   readonly newOrderId: () => number;
   /** Whether an unclean election may have removed records of this open transaction. Default: false. */
   readonly mayHaveLostRecords?: (open: Transaction) => boolean;
@@ -70,7 +72,7 @@ type CallOfId = Exclude<
   { kind: 'listTransactions' | 'countTransactions' | 'markersWritten' }
 >;
 
-/** Collects the records, replies and marker requests of one call or tick. */
+/** Collects the output of one request or timer event: log records, replies, and requests to write markers. */
 class Draft implements Decided {
   readonly records: CoordinatorRecord[] = [];
   readonly replies: Reply<TransactionResponse>[] = [];
@@ -105,8 +107,8 @@ export class TransactionShard implements Shard<
   /** The progress of the markers of each prepared transaction, by transactional id. */
   readonly #markers = new Map<string, { readonly orderId: number; isWritten: boolean }>();
   /**
-   * The timers of the transactional ids. They are never cancelled, which is cheaper for short
-   * transactions; one that fires after its transaction has changed state is ignored.
+   * The timers of each transactional id. To save time, they are never cancelled. Instead, a timer
+   * is ignored if its transaction has changed state by the time that it fires.
    */
   readonly #deadlines = {
     timeout: new DeadlineQueue<string>(),
@@ -214,7 +216,7 @@ export class TransactionShard implements Shard<
 
   // ----------------------------------------------------------------------------------------- calls
 
-  /** Completes a prepared transaction whose markers are written, then handles the requests for its id in order. */
+  /** Completes the transaction of `id` if all its markers are written, and then handles `calls` in order. */
   #advance(
     draft: Draft,
     id: string,
@@ -302,8 +304,8 @@ export class TransactionShard implements Shard<
   }
 
   /**
-   * Resolves topic ids to names, and throws for an unknown partition. So if a transaction's topic
-   * is unknown later, when markers are written, it must have been deleted.
+   * Resolves the request's topic ids to names, and throws for an unknown partition. Because of this
+   * check, the code that writes markers can assume that an unknown topic has been deleted.
    */
   #named({ transactionalId, partitions }: AddPartitions): readonly TopicPartitions[] {
     return partitions.map(({ topicId, partition }) => {
@@ -371,7 +373,7 @@ export class TransactionShard implements Shard<
   }
 }
 
-/** The monotonic time at which `durationMs` have passed since a stored time. A failover does not restart it. */
+/** Converts the wall-clock deadline `sinceWallMs + durationMs` to the monotonic clock. */
 function deadlineMs(sinceWallMs: number, durationMs: number, now: Now): number {
   const passedMs = Math.max(0, now.wallMs - sinceWallMs);
   return now.monotonicMs + Math.max(0, durationMs - passedMs);

@@ -1,6 +1,6 @@
 /**
- * The transactional ids of one shard, and their records. Each id has Kafka's TransactionLog record. Its former identity is
- * in a record of our own, because Kafka keeps that in memory only and forgets it in a failover.
+ * The state of one coordinator's transactional ids, stored as Kafka's TransactionLog records. A
+ * Relevo-specific record adds each producer's previous id and epoch, so these survive a failover.
  */
 import {
   decodeRecordKey,

@@ -1,6 +1,6 @@
 /** The state of one transactional id, as its records describe it. `transitions.ts` says how it changes. */
 
-/** In the order of their numbers in Kafka's records. The last two are never stored: see `transitions.ts`. */
+/** The transaction states, indexed by their number in Kafka's records. The last two are never stored. */
 export const TRANSACTION_STATES = [
   'Empty',
   'Ongoing',
@@ -30,7 +30,7 @@ export interface ProducerIdentity {
   readonly producerEpoch: number;
 }
 
-/** Who has raised the epoch of a producer, in the order of their numbers in the records. */
+/** The possible causes of a producer epoch bump. Records store the index, so the order must not change. */
 export const BUMP_CAUSES = ['producer', 'timeout', 'operator'] as const;
 export type BumpCause = (typeof BUMP_CAUSES)[number];
 

@@ -118,7 +118,7 @@ export const endTransaction = (
     ? endInSameEpoch(known, request, wallMs)
     : endWithNewEpoch(known, request, wallMs);
 
-/** Aborts an Ongoing transaction without its producer. The new epoch keeps the producer's late batches out. */
+/** Aborts an ongoing transaction, as after a timeout. It bumps the epoch, to fence the producer's late batches. */
 export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Transaction => ({
   ...known,
   state: 'PrepareAbort',
@@ -128,9 +128,9 @@ export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Tra
 });
 
 /**
- * Fences a producer whose records a restore or failover truncates, and aborts its ongoing
- * transaction. The epoch jumps to the maximum, because the lost part of the log may have issued
- * later epochs. The next producer with this transactional id gets a new producer id.
+ * Permanently fences a producer whose records are lost in a restore or cluster failover, and aborts
+ * its ongoing transaction. The epoch jumps to the maximum, because the lost part of the transaction
+ * log may have issued higher epochs. The transactional id's next producer gets a new producer id.
  */
 export const cutOff = (known: Omit<Transaction, 'former'>, wallMs: number): Transaction => ({
   ...known,
@@ -196,8 +196,8 @@ function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIde
       : notCurrent(known, request);
   }
   if (identityOf(known).producerEpoch <= PRODUCER_EPOCH_MAX) return answered(known);
-  // An abort by the coordinator has exhausted the epochs. Issue a new producer id once the markers
-  // are written.
+  // The coordinator's own abort has bumped the producer epoch past its maximum. Issue a new
+  // producer id, once the abort markers are written.
   if (isPrepared(known)) return { next: known, answer: 'wait' };
   return answered(withUsableEpoch(known, request.spareProducerId));
 }

@@ -1,6 +1,6 @@
 import type { CallId } from '../shard.ts';
 
-/** How long a call waits for the markers of the previous transaction. It covers the failover of a leader. */
+/** How long a request waits for the previous transaction's markers. This is longer than a leader failover. */
 const WAIT_MS = 3_000;
 
 export interface WaitingCall<Request> {
@@ -10,7 +10,7 @@ export interface WaitingCall<Request> {
   readonly untilMs: number;
 }
 
-/** Calls that wait until the transaction of their id is complete, oldest first. The runtime limits their number. */
+/** The requests that wait for the previous transaction of their transactional id to complete, oldest first. */
 export class WaitingCalls<Request> {
   readonly #byCall = new Map<CallId, WaitingCall<Request>>();
   readonly #byId = new Map<string, Set<WaitingCall<Request>>>();

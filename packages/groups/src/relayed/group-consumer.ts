@@ -50,8 +50,8 @@ export interface GroupConsumeRequest extends Partial<Subscription> {
 
 export interface GroupSink {
   /**
-   * Sends records of one partition to the caller; `delivery` counts from 1. Returns false to get no
-   * more until `drained` is called.
+   * Sends records of one partition to the client. `delivery` is a sequence number, starting at 1.
+   * After a false result (back-pressure), it is not called again until `drained` is called.
    */
   deliver(records: Portion & { readonly delivery: number; readonly topic: string }): boolean;
   /**
@@ -165,7 +165,7 @@ export class GroupConsumer {
     this.#deliver();
   }
 
-  /** The caller has processed all deliveries up to this one. */
+  /** Handles the client's confirmation that it has processed all deliveries up to this sequence number. */
   processed(number: number): void {
     if (number > this.#lastNumber) {
       const message = `delivery ${number} was not sent yet: the last one is ${this.#lastNumber}`;
@@ -245,8 +245,8 @@ export class GroupConsumer {
   }
 
   /**
-   * Handles the loss of membership. If the member was fenced or removed, for example after a freeze
-   * of this broker, the caller stays and joins as a new member. Other errors end the consumer.
+   * Handles the loss of group membership. If the member was fenced or removed, the consumer rejoins
+   * as a new member, and the client's stream stays open. Any other error ends the consumer.
    */
   #lost(error: ApiError): void {
     if (this.#isOver) return;
@@ -440,9 +440,8 @@ export class GroupConsumer {
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
         if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
-        // This commit may have stored the initial offset that a newly assigned partition needs
-        // before it is read, so start its reader. After a refused commit, the next heartbeat
-        // retries that.
+        // A newly assigned partition is read only once it has a committed offset, which this commit
+        // may have stored. If part of the commit was refused, the next heartbeat tries again.
         if (refusals.length === 0) void this.#startReaders();
       }
     } catch (error) {

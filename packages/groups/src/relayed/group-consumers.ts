@@ -41,10 +41,7 @@ export class GroupConsumers implements Component {
     };
   }
 
-  /**
-   * Starts a consumer in a group. Throws an ApiError if the request is invalid. The sink gets all
-   * other errors, and refusals.
-   */
+  /** Starts a consumer in a group. Throws an ApiError for an invalid request; all other errors go to `sink`. */
   consume(caller: Caller, request: GroupConsumeRequest, sink: GroupSink): GroupConsumer {
     const consumer = new GroupConsumer(this.#deps, caller, request, sink);
     this.#consumers.add(consumer);

@@ -1,9 +1,7 @@
 /**
- * A member of a group on behalf of a caller without an SDK. It has a stream to the coordinator, as
- * an SDK does: if this broker dies, the coordinator notices at once. `MemberState` decides the
- * content of the heartbeats.
- *
- *     join ──> heartbeat ──> assignment ──> the owner takes and gives up partitions ──> heartbeat …
+ * A group member that this broker runs on behalf of a client that does not use the SDK. It keeps a
+ * stream open to the coordinator, so that the coordinator notices at once if this broker dies.
+ * `MemberState` decides the content of the heartbeats.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -52,9 +50,7 @@ export interface GroupMemberDeps extends Known {
 }
 
 export interface GroupMemberEvents {
-  /**
-   * A heartbeat was answered: the lease is renewed, and there may be partitions to take or give up.
-   */
+  /** Called after each heartbeat response. The member may keep reading, and its assignment may have changed. */
   renewed(): void;
   /**
    * The coordinator does not accept this member any more. No records may be delivered from now on.
@@ -72,7 +68,7 @@ export class GroupMember {
   #coordinator: BrokerId | undefined;
   #attempt = 0;
   #timer: TimerHandle | undefined;
-  /** A heartbeat is in flight. Another one follows if something has changed since. */
+  /** Whether a heartbeat is in flight. */
   #isBeating = false;
   #isDue = false;
   #isOver = false;
@@ -139,8 +135,8 @@ export class GroupMember {
   }
 
   /**
-   * Resolves to the partitions that were refused. Rejects with an ApiError if it is not known whether the offsets were
-   * committed, or the epoch of the member has changed meanwhile: commit again after `renewed`.
+   * Commits offsets, and resolves to those that were refused. Rejects with an ApiError if the
+   * outcome is unknown or the member epoch has changed; then retry after the next heartbeat.
    */
   commit(offsets: readonly OffsetToCommit[]): Promise<readonly OffsetRefusal[]> {
     return this.#deps.groupService.callWith(
@@ -162,8 +158,8 @@ export class GroupMember {
   }
 
   /**
-   * Ends the stream without leaving the group. The other members get the partitions after a short
-   * grace period, in which the caller can finish its records.
+   * Disconnects from the coordinator without leaving the group. The partitions are then reassigned
+   * only after a short grace period, in which the client can finish processing its records.
    */
   abandon(): void {
     this.#isOver = true;
@@ -200,9 +196,9 @@ export class GroupMember {
     }
     const sentMs = clock.monotonicMs();
     const answer = await this.#heartbeat(this.#state.heartbeat(isFirst));
-    // The stream to the coordinator may have closed right after this heartbeat response. That
-    // shortened the member's lease (how long it may keep reading its partitions), and the response
-    // must not extend the lease again.
+    // Ignore the heartbeat response if the stream to the coordinator has closed since. The
+    // coordinator may soon reassign the partitions, so the time for which this member may keep
+    // reading them must not be extended.
     if (this.#coordinator === undefined) throw this.#unreachable();
     this.#state.answered(answer, sentMs);
     this.#caller.allowSilence?.(answer.sessionTimeoutMs);
@@ -234,8 +230,8 @@ export class GroupMember {
         defined((await this.#ask({ heartbeat })).heartbeat, 'the answer to a heartbeat'),
     );
     const { access, image } = this.#deps;
-    // A coordinator of an older version assigns all topics that match a subscription pattern,
-    // without checking ACLs. So drop the topics that the caller may not read here.
+    // An older coordinator assigns all topics that match a subscription pattern, without checking
+    // ACLs. So filter out the topics that the client may not read.
     const mayBeOlder = levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL;
     const topics = answer.assignment?.filter(
       ({ topic }) => !mayBeOlder || access.allows(this.#caller, 'joinGroup', 'topic', topic),
@@ -280,8 +276,8 @@ export class GroupMember {
   }
 
   /**
-   * Schedules `run` on the member's only timer. The due time is also recorded in the member's lease
-   * on its partitions, so that a timer that fires late reveals that this process was frozen.
+   * Schedules `run`, replacing the previous timer. The due time is recorded, because a late timer
+   * shows that this process was frozen, and that the member may have lost its partitions.
    */
   #after(waitMs: number, run: () => void): void {
     if (this.#isOver) return;

@@ -36,7 +36,7 @@ export interface GroupReaderOptions extends NextOffset {
 export interface GroupReaderEvents {
   /** Called when the reader has new records for `take`, or new offsets for `skip`. */
   ready(): void;
-  /** The caller may not read the topic. */
+  /** Called if the client is not authorized to read the topic. */
   refused(error: ApiError): void;
 }
 
@@ -157,10 +157,7 @@ export class GroupReader {
     return to;
   }
 
-  /**
-   * Handles the end of the underlying consumer, usually by starting a new one. Buffered records are
-   * dropped, and read again.
-   */
+  /** Handles an error in reading the partition, usually by dropping the buffered records and reading again. */
   async #failed(error: unknown): Promise<void> {
     if (this.#isStopped) return;
     this.#consumer = undefined;

@@ -67,7 +67,7 @@ export async function logIn(
 export const limitedExpiry = (seconds: number, config: MqttConfig): number =>
   Math.min(seconds, Math.floor(config['mqtt.session.expiry.max.ms'] / 1000));
 
-/** Derives the session's parameters from CONNECT (`request`), and CONNACK's properties (`told`). */
+/** Negotiates a CONNECT. Returns the session's parameters (`request`), and the properties for CONNACK (`told`). */
 export function termsOf(
   connect: Connect,
   clientId: string,

@@ -76,7 +76,7 @@ export class Conversation implements Device {
     this.charge('consumer_byte_rate', 0);
   }
 
-  /** Whether the packet that starts with this byte may be handled now. If not, the connection is woken later. */
+  /** Whether quotas and request limits allow handling this packet now. If not, the connection is resumed later. */
   admits(firstByte: number): boolean {
     const isMessage = isPublish(firstByte);
     if (isMessage && this.#throttles.producer_byte_rate !== undefined) return false;

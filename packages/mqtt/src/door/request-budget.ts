@@ -28,8 +28,8 @@ export class RequestBudget {
   #bytes = 0;
 
   constructor(produces: Pick<Produces, 'pool'>) {
-    // No resume callback is needed: a paused connection has pending requests, and each response
-    // wakes it.
+    // The callback for the end of back-pressure can be empty: a paused connection always has
+    // pending requests, and tries to resume whenever one is answered.
     this.#heavy = produces.pool(() => undefined);
   }
 
@@ -41,7 +41,7 @@ export class RequestBudget {
     return this.#open.has(requester);
   }
 
-  /** Whether a connection may start another request. If not, its `wake` is called later. */
+  /** Whether an MQTT connection may start another request. If not, `requester.wake` is called when it should retry. */
   admits(requester: Requester): boolean {
     const own = this.#open.get(requester);
     if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX))

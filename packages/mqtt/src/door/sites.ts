@@ -1,9 +1,8 @@
 /**
- * Checks which web pages may open an MQTT WebSocket. Any page that a user visits can try to
- * connect, from that user's network and with that user's client certificate. Some libraries send
- * the broker's own address as `Origin`. A hostile page looks the same if its host name now resolves
- * to the broker (DNS rebinding). That attack gains nothing if the listener has TLS or requires a
- * login.
+ * Checks the `Origin` of MQTT WebSockets, because any web page that a user visits can try to
+ * connect from that user's network, with that user's client certificate. Some MQTT libraries send
+ * the broker's own address as `Origin`, but so does a hostile page that uses DNS rebinding. That
+ * attack gains nothing if the listener has TLS or requires a login.
  */
 import type { WebSocketOptions } from '@relevo/base/ports';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';

@@ -130,11 +130,7 @@ export class MqttClients {
     return stored;
   }
 
-  /**
-   * Checks that the caller may describe MQTT clients. If this broker does not know the internal
-   * topic of MQTT sessions, it waits for current metadata instead of creating the topic, because
-   * the request only reads.
-   */
+  /** Checks that the caller may describe MQTT clients. Refreshes the metadata if the sessions topic is unknown. */
   async #admit(caller: Caller): Promise<void> {
     const { access, coordinators, freshness } = this.#deps;
     access.check(caller, 'describeMqttClients', 'cluster');

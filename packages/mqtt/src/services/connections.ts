@@ -1,7 +1,7 @@
 /**
- * The MQTT sessions whose devices are connected to this broker. Every second, the broker sends each
- * session coordinator a full list of its connections, and learns which of them have lost their
- * session. So a lost message cannot leave broker and coordinator in disagreement for long.
+ * The MQTT sessions of the clients that are connected to this broker. Every second, the broker
+ * sends each session coordinator a full list of its connections, and learns which of them have lost
+ * their session. This repairs any disagreement that a lost RPC has left.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
@@ -36,8 +36,8 @@ import { sessionOwner } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
 /**
- * The interval of this broker's heartbeats to an MQTT session coordinator while client requests are
- * blocked until it confirms that this broker still owns their session.
+ * The shortened interval of heartbeats to the MQTT session coordinators. It applies while a
+ * client's requests wait for the confirmation that its connection still owns its session.
  */
 const HURRIED_MS = 200;
 /**
@@ -71,8 +71,8 @@ export interface OpenRequest extends ConnectRequest {
    */
   readonly mayReplace: (previous: StoredClient & { readonly ageMs?: number }) => boolean;
   /**
-   * Whether the new connection may proceed although `other` has the same will message, and so may
-   * be the same device under another client id.
+   * Whether the new connection may proceed although the client `other` has the same will message.
+   * That client may be a newer connection of the same device, under another client id.
    */
   readonly mayFollow?: (other: StoredClient) => boolean;
 }
@@ -80,7 +80,7 @@ export interface OpenRequest extends ConnectRequest {
 interface Slot extends Pick<OpenRequest, 'clientId' | 'readMs'> {
   /** The connection's session, or undefined while it is still connecting. */
   session?: Session;
-  /** The partition of the internal topic whose coordinator stores the session. */
+  /** The partition of the internal MQTT sessions topic that stores this session. */
   shard?: number | undefined;
 }
 
@@ -114,9 +114,9 @@ export class Connections {
   }
 
   /**
-   * Opens or resumes the session for a CONNECT. Rejects with an ApiError: INVALID_REQUEST for a bad
-   * client id, a refusal as in `DeviceSession` for the will or for another user's session, or a
-   * retriable error.
+   * Opens or resumes the session for a CONNECT. Rejects with an ApiError if the client id is
+   * invalid, the will message is refused, the session belongs to another user, or after a temporary
+   * failure.
    */
   async connect(
     caller: Caller,
@@ -223,8 +223,8 @@ export class Connections {
         await Promise.all(others.map((other) => this.#predecessors.settle(other)));
       }
       const confirmedMs = clock.monotonicMs();
-      // A new connection needs a higher fencing epoch than the client's earlier connections, even
-      // if the coordinator has forgotten them. So the epoch is at least the wall-clock time.
+      // Partition leaders fence a client's older connections by their lower epoch. Using at least
+      // the wall-clock time keeps epochs growing even if the coordinator has forgotten the client.
       const epoch =
         hasEpochs(this.#deps) || previous?.epoch !== undefined
           ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))
@@ -233,8 +233,8 @@ export class Connections {
         client: epoch > 0 ? { ...client, epoch } : client,
         replaces: previous?.connection,
         cleanStart,
-        // The MQTT will message gets a higher epoch than its connection. Once the will is written,
-        // the leader therefore refuses records of that connection that arrive late.
+        // Give the will message a higher fencing epoch than its connection, so that the partition
+        // leader refuses any record of that connection that arrives after the will.
         will: will && epoch > 0 ? { ...will, epoch: epoch + 1 } : will,
       };
       const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);

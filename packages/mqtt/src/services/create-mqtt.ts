@@ -145,9 +145,9 @@ export function createMqtt(
       shares.dropFenced();
       if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic)))
         connections.topicsChanged();
-      // When a cluster switchover freezes a topic, disconnect the persistent sessions that read it.
-      // An idle device could otherwise send a DISCONNECT that ends its session, and never learn
-      // that it had no effect.
+      // While a topic is being switched over to another cluster, the MQTT sessions that read it
+      // cannot change. Disconnect them now. Otherwise a client could end its session with a
+      // DISCONNECT, which has no response, and never learn that this failed.
       if (delta.reconfiguredTopics.some(({ id }) => isFrozen(node.image(), id)))
         for (const session of connections.devices) session.checkHolds();
     },

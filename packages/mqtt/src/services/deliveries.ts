@@ -141,9 +141,8 @@ export class Deliveries {
       bytes += item.message.size;
     }
     // Persist the packet ids before sending, so that a resumed session resends messages with the
-    // same ids. Shared subscriptions are exempt. The internal session that distributes their
-    // messages sends its ids to no device, and a subscriber's resumed session does not resend
-    // shared messages.
+    // same ids. Shared subscriptions skip this, as their messages are never resent with the old
+    // ids.
     const mustStore =
       this.#owner.caller !== CLUSTER &&
       this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
@@ -231,7 +230,8 @@ export class Deliveries {
     let { expirySeconds } = message;
     if (expiresMs !== undefined) {
       const left = Math.ceil((expiresMs - clock.wallMs()) / 1000);
-      // A message with an expiry interval of 0 still reaches subscribers that get it without delay.
+      // Drop an expired message. One with an expiry interval of 0 is still sent in its first
+      // second.
       if (left < (expirySeconds === 0 ? 0 : 1) && !isDuplicate) return undefined;
       expirySeconds = Math.max(0, Math.min(left, expirySeconds ?? 0));
     }
@@ -261,7 +261,7 @@ export class Deliveries {
       let page;
       do [page] = await this.#deps.retainedMessages.find(query);
       while (page.after === '' && !signal.aborted);
-      // There is nothing to resend if a newer retained message has replaced this one. The device
+      // The page is empty if a newer retained message has replaced the one to resend. The client
       // gets the newer one through its subscription.
       flight.message = page.messages[0];
     }

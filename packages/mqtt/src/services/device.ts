@@ -2,7 +2,7 @@
 import type { ApiError } from '@relevo/base/errors';
 import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
 
-/** The fields of an MQTT CONNECT. The client id is in the `Caller`, and is not empty. */
+/** The session parameters from an MQTT CONNECT. The client id is passed separately. */
 export interface ConnectRequest {
   readonly version: '3.1' | '3.1.1' | '5';
   readonly cleanStart: boolean;
@@ -33,7 +33,7 @@ export interface SubscribeRequest {
   readonly identifier?: number | undefined;
 }
 
-/** A PUBLISH for the device. Its fields replace those of `message`, which all receivers share. */
+/** A PUBLISH to one client. Its QoS, retain flag and expiry override those of the shared `message`. */
 export interface Delivery extends Pick<Message, 'qos' | 'retain' | 'expirySeconds'> {
   readonly message: Message;
   /** The MQTT packet identifier, or 0 with QoS 0. */
@@ -56,7 +56,7 @@ export interface Device {
   deliver(delivery: Delivery): boolean;
   /** Sends PUBREL. */
   release(packetId: number): void;
-  /** Handles at once the received packets that are queued for event loop time. One of them may close the session. */
+  /** Handles the connection's queued packets now, ahead of other clients. That may close the session. */
   catchUp?(): void;
   /** Closes the client's network connection. Called when its MQTT session has closed itself. */
   end(cause: 'takenOver' | 'unavailable', reason: string): void;
@@ -66,16 +66,15 @@ export interface Farewell {
   /** Why the connection has ended, as shown to operators, such as "keep-alive expired". */
   readonly reason: string;
   readonly sendsWill: boolean;
-  /** A new session expiry interval, which replaces that of the `ConnectRequest`. */
+  /** The session expiry interval from the client's DISCONNECT, if any. It replaces the one from CONNECT. */
   readonly expirySeconds?: number | undefined;
 }
 
 /**
- * A connected device's session, as the MQTT protocol handler (door) uses it. Requests take effect,
- * and are answered, in the order of the calls; the door limits how many wait. A refusal is final:
- * TOPIC_AUTHORIZATION_FAILED, GROUP_AUTHORIZATION_FAILED, MESSAGE_TOO_LARGE, POLICY_VIOLATION for a
- * limit, or the error of the log append. After a retriable error, the session ends the connection
- * instead of refusing the request.
+ * The session of a connected MQTT client, as the protocol handler uses it. Requests take effect,
+ * and are answered, in order; the handler must limit how many are pending. An error in an answer is
+ * permanent, such as TOPIC_AUTHORIZATION_FAILED or MESSAGE_TOO_LARGE. After a retriable error, the
+ * session closes the connection instead of answering.
  */
 export interface DeviceSession {
   readonly isResumed: boolean;

@@ -1,11 +1,9 @@
 /**
- * Reads one partition for all sessions of this broker. It has two readers, however many sessions there are:
+ * Reads one partition for all MQTT sessions of this broker, with just two readers.
  *
- *     live ──(its inbox refuses a message)──> behind ──(reaches the live reader)──> live
- *
- * The live reader follows the log's end and waits for nobody, and a session costs it nothing until
- * a message matches. The catch-up reader reads for the sessions that are behind and have room
- * again, and each read serves all sessions whose position it covers.
+ * The live reader follows the log's end, and never waits for a session. A session that cannot
+ * accept a message falls behind. The catch-up reader then serves it whenever it has room, until it
+ * reaches the live reader again. Each catch-up read serves all sessions that need those offsets.
  */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -33,7 +31,7 @@ export interface FeedDeps {
 
 interface Cursor {
   readonly subscriber: Subscriber;
-  /** The next offset to offer to a lagging subscriber. While `reader` is `live`, it is only a lower bound. */
+  /** The next offset for this subscriber. It is not updated while the subscriber keeps up with the log's end. */
   next: number;
   reader: 'live' | 'waiting' | 'catchingUp';
 }
@@ -42,10 +40,7 @@ export class Feed {
   readonly partition: Partition;
   readonly #deps: FeedDeps;
   readonly #cursors = new Map<Subscriber, Cursor>();
-  /**
-   * The positions of the subscribers that lag behind the shared reader at the log's end. The one
-   * that has waited longest comes first.
-   */
+  /** The positions of the subscribers that have fallen behind the log's end, longest waiting first. */
   readonly #behind = new Set<Cursor>();
   readonly #stop = new AbortController();
   #next: number;
@@ -78,16 +73,13 @@ export class Feed {
     if (this.#cursors.size === 0) this.#stop.abort();
   }
 
-  /**
-   * Returns the offset below which all records were offered to the subscriber. For an unknown
-   * subscriber, returns the position of the shared reader that follows the log's end.
-   */
+  /** Returns the next offset that the subscriber will be offered. A new subscriber is at the feed's latest offset. */
   positionOf(subscriber: Subscriber): number {
     const { reader = 'live', next = 0 } = this.#cursors.get(subscriber) ?? {};
     return reader === 'live' ? Math.max(next, this.#next) : next;
   }
 
-  /** Resumes reading for a subscriber that is behind, and may have room again. */
+  /** Resumes reading the log for a lagging subscriber whose message queue may have room again. */
   wake(subscriber: Subscriber): void {
     if (!this.#isCatchingUp && this.#cursors.get(subscriber)?.reader === 'waiting')
       void this.#catchUp();
@@ -116,9 +108,9 @@ export class Feed {
     for (let turn = 0; ; turn++) {
       const wanted = this.#wanting().map(({ next }) => next);
       if (wanted[0] === undefined) break;
-      // Reads for lagging subscribers alternate between two start offsets. Odd turns start at the
-      // lowest offset that any of them needs, so that more and more of them share one read. Even
-      // turns serve the subscriber that has waited longest, so that it does not starve.
+      // Choose where to read for lagging subscribers. Every second read starts at the lowest offset
+      // that any needs, so that the slowest catch up with the others and can share their reads. The
+      // other reads serve the subscriber that has waited longest, so that none starves.
       let from = turn % 2 === 0 ? wanted[0] : wanted.reduce((a, b) => Math.min(a, b));
       const chunk = await logs.read(this.partition, from, this.#stop.signal);
       if (chunk === undefined) break;
@@ -132,9 +124,9 @@ export class Feed {
   }
 
   /**
-   * Offers `chunk`, which was read from the log at the offset `from`, to the lagging subscribers
-   * whose next offset lies within the chunk. Returns the records that are left for the next turn of
-   * the event loop.
+   * Offers the records in `chunk`, read from the offset `from`, to the lagging subscribers that
+   * need them next. It may stop early to yield to the event loop, and returns the remaining
+   * records.
    */
   #serveBehind(chunk: Chunk, from: number): readonly ConsumedRecord[] {
     const served = this.#wanting().filter(({ next }) => next >= from && next < chunk.next);
@@ -153,9 +145,9 @@ export class Feed {
   }
 
   /**
-   * Offers records to the matching subscribers that `reader` serves. A subscriber that refuses a
-   * record is treated as lagging. Returns the records that are left for the next turn of the event
-   * loop.
+   * Offers records to the matching subscribers that are in the state `reader`. A subscriber that
+   * cannot take a record becomes a lagging one. It may stop early to yield to the event loop, and
+   * returns the remaining records.
    */
   #offer(
     records: readonly ConsumedRecord[],

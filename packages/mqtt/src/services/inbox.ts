@@ -1,9 +1,9 @@
 /**
- * A session's subscriptions, its position in each partition, and the messages that it has read there.
+ * An MQTT session's subscriptions, its offset in each partition, and its queue of unsent messages.
  *
- * A new MQTT subscription starts at each partition's end offset, and gets the messages that were
- * retained as of that offset. A retained message is delivered after all earlier records, and before
- * all later records with its MQTT topic name. So a device never gets an old value after a newer
+ * A new subscription starts at each partition's end offset, and gets the messages that were
+ * retained at that offset. A retained message is delivered after all earlier records, and before
+ * all later ones with the same MQTT topic name. So a client never gets an old value after a newer
  * one.
  */
 import { partitionName } from '@relevo/base/ids';
@@ -55,7 +55,7 @@ export interface InboxDeps extends FeedDeps {
 export interface InboxOwner {
   readonly clientId: string;
   readonly isDetached: boolean;
-  /** Tells the session that messages are waiting, or that its progress has changed. */
+  /** Tells the MQTT session that it has messages to send, or new offsets to save. */
   wake(): void;
   fail(error: unknown): void;
 }
@@ -128,8 +128,8 @@ export class Inbox implements Subscriber {
     // After an unclean leader election, the session's stored offsets may be beyond the log end.
     for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
     this.follow(ends, (partition) => {
-      // The session has no stored offset for a topic that a new MQTT mapping rule has added. Read
-      // such a topic from where MQTT first used it, so that its older records are not delivered.
+      // A change of the MQTT-to-topic mapping may have added a topic since the session was saved.
+      // Start such a topic at the offset where MQTT began to use it, and skip its older records.
       const stored =
         offsetIn(this.#deps.image(), progress?.positions ?? {}, partition.key) ??
         (progress?.topics.includes(partition.topic)
@@ -142,9 +142,8 @@ export class Inbox implements Subscriber {
   }
 
   /**
-   * Adds or replaces subscriptions. New ones start at `ends`, the end offsets of their topics,
-   * including soft-deleted topics. `status` has the broker's `$SYS` messages, if a filter matches
-   * them.
+   * Adds or replaces MQTT subscriptions. New ones start at `ends`, the partitions' end offsets.
+   * `status` has the broker's current `$SYS` messages, for the filters that match them.
    */
   subscribe(
     requests: readonly SubscribeRequest[],
@@ -181,8 +180,8 @@ export class Inbox implements Subscriber {
   }
 
   /**
-   * Updates which partitions the session reads, to match its subscriptions. `startOf` gives the
-   * start offset in an added partition. The default is 0; for a restored topic it is looked up.
+   * Updates which partitions the MQTT session reads, to match its subscriptions. `startOf` gives an
+   * added partition's start offset. The default is 0, unless the topic was restored from a backup.
    */
   follow(ends: Offsets = {}, startOf?: (partition: Partition) => number | undefined): void {
     const { logs, feeds } = this.#deps;
@@ -372,8 +371,9 @@ export class Inbox implements Subscriber {
       const hasReached = (): boolean =>
         [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
       // Send a new subscription's retained messages only after the session has read all records
-      // from before the SUBSCRIBE. To avoid a deadlock, stop waiting if that reading is blocked
-      // until another subscription has got its retained messages.
+      // from before the SUBSCRIBE. One of those records may itself wait for another subscription's
+      // retained messages. Then stop waiting and serve that subscription first, to avoid a
+      // deadlock.
       await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
       if (!hasReached() || this.#owner.isDetached) return;
       for (const { query, messages } of answered) {

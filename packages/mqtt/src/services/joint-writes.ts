@@ -2,11 +2,11 @@
  * Combines the records of all MQTT connections into shared batches, with one batch in flight per
  * partition.
  *
- * Before each append attempt, the session coordinators must confirm that every connection with
- * records in the batch still owns its session. The confirmation must be newer than the fencing
- * token from the partition leader (see `relay/writer-epochs.ts`). Without it, the batch is split
- * into its records again. If an earlier attempt may have written the batch, it must not change, so
- * it either waits for the confirmation or fails all its connections.
+ * A connection that has lost its session must not write. So each append attempt first gets a
+ * fencing token from the partition leader (see `relay/writer-epochs.ts`), and the session
+ * coordinators must then confirm every connection in the batch. If one is unconfirmed, the records
+ * are queued again. But a batch that an earlier attempt may have written must stay unchanged to be
+ * deduplicated, so it waits for the confirmation, or fails all its connections.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -62,7 +62,7 @@ interface Entry {
 
 interface Batch {
   readonly authors: readonly Author[];
-  /** The number of append attempts that may have written the batch. */
+  /** The number of attempts to append this batch whose outcome is unknown. */
   doubts: number;
   isTakenApart: boolean;
 }

@@ -110,9 +110,9 @@ export class MappedLogs {
   }
 
   /**
-   * Returns where an MQTT session without a stored offset starts in a partition of a restored
-   * topic: at the end of the restored records or, if that is earlier, where MQTT first used the
-   * topic.
+   * Returns the start offset, in a topic restored from a backup, for an MQTT session that has no
+   * offset there. It is normally the end of the restored records, or the offset at which MQTT began
+   * to use the topic if that is lower.
    */
   async restoredStart(partition: Partition): Promise<number> {
     const { image, offsets, mapping } = this.#deps;
@@ -126,10 +126,7 @@ export class MappedLogs {
     return wasOfOtherRule ? restoredAt : Math.min(restoredAt, this.origin(partition));
   }
 
-  /**
-   * Opens the topics, and returns the end offsets of their partitions. A topic that cannot be
-   * created now is left out.
-   */
+  /** Returns the end offsets of the topics' partitions. Missing topics are created, or skipped if that fails. */
   async ends(topics: Iterable<string>): Promise<Offsets> {
     const opened = await Promise.all(
       [...topics].map(async (name) =>
@@ -208,9 +205,9 @@ export class MappedLogs {
     const topic = await relay.producer.topic(name);
     const follow = (ends?: Offsets): Promise<Offsets | null> =>
       retained.call(name, 'follow', { topicId: topic.id, ends });
-    // Have the coordinator track the topic's retained messages. It returns null if the topic is new
-    // to it and it needs the end offsets. Fetch them only then, because that needs every
-    // partition's leader.
+    // Ask the coordinator to track the topic's retained messages. For a new topic it answers null,
+    // and must be asked again with the end offsets. They are not sent the first time, because
+    // fetching them needs every partition's leader.
     const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
     this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
     return topic;

@@ -24,8 +24,8 @@ export interface Queued {
    */
   readonly from: 'log' | 'retained' | { readonly done: () => void };
   /**
-   * For a retained message, the query that found it. `after` is the query's paging cursor, and
-   * moves to this message's topic name when the message leaves the queue.
+   * For a retained message, the paging cursor of the query that found it. When the message is
+   * dequeued, `after` is set to its MQTT topic name.
    */
   readonly query?: { after: string };
 }

@@ -28,8 +28,8 @@ interface Writer {
   isBusy: boolean;
   hasMore: boolean;
   /**
-   * The idempotent producer id and epoch last offered to the session coordinator for a batch of
-   * pending MQTT messages. Nothing else uses this id, so only the next such batch can fence it.
+   * The producer id and epoch last used to write pending wills and QoS 2 messages to the partition.
+   * No other writer shares this id, so only this writer's next batch can fence the epoch.
    */
   producer?: BatchProducer;
 }
@@ -50,7 +50,8 @@ export class OutboxWriter {
   wake({ topic, partition }: Lane, shard: number): void {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;
-    // Do not write while the topic is read-only: a mirror may yet replace the pending messages.
+    // Wait while the topic is read-only. If it is mirrored, a failover may still replace the
+    // pending messages with those of the source cluster.
     if (id !== undefined && decideAction(image, id, 'append') !== 'allowed') return;
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;
@@ -97,9 +98,9 @@ export class OutboxWriter {
           batch.producer,
           batch.entries,
         ).catch((error: unknown) => {
-          // A batch with `rowId` was prepared in a mirror's source cluster. A failover registers
-          // all producer ids in the mirrored log, so an unknown id means that the batch was never
-          // written, and can be rebuilt.
+          // `rowId` marks a batch that was prepared in another cluster before a failover. The
+          // partition knows every producer id whose records were mirrored from there. So after
+          // UNKNOWN_PRODUCER_ID the batch is not in the log, and can be rebuilt with a new id.
           isRefused =
             'rowId' in batch.producer &&
             error instanceof ApiError &&
@@ -118,7 +119,7 @@ export class OutboxWriter {
     entries: readonly OutboxEntry[],
   ): Promise<void> {
     const { relay, clock } = this.#deps;
-    // The topic may have been created again, with fewer partitions.
+    // The topic may have been re-created with fewer partitions since the message was queued.
     const partition = lane.partition % topic.partitions.length;
     const records = entries.map(({ bytes }) => ({ ...unpackRecord(bytes), partition }));
     const [portion] = portionsOf(topic.name, records, {

@@ -1,9 +1,8 @@
 /**
- * Writes the messages that one MQTT connection publishes. It finishes each group of messages before
- * it starts the next, so that no message overtakes a retried one. In a persistent session, a QoS 2
- * message is first stored at the session's coordinator (in the "outbox"), atomically with its
- * packet id. The coordinator refuses that write from a broker that has lost the session without
- * knowing it.
+ * Writes the messages that one MQTT connection publishes. Only one write is in progress at a time,
+ * so no message overtakes a retried one. In a persistent session, a QoS 2 message is first stored
+ * at the session's coordinator, atomically with its packet id. The coordinator refuses it if
+ * another connection has taken over the session.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -109,8 +108,8 @@ export class Publisher {
         if (request.refusal !== undefined) continue;
       }
       if (message.qos === 2) {
-        // Throws during a cluster switchover. That disconnects the device, which resends to the
-        // other cluster.
+        // This throws while the topic is being switched over to another cluster. The client is then
+        // disconnected, and resends the message there.
         checkAllowed(this.#deps.image(), placed.topic.id, 'publish', 'publish');
         this.received.add(packetId);
         this.#topics.set(packetId, topic);

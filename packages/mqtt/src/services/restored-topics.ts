@@ -1,4 +1,4 @@
-/** Relates the offsets that a session has in a deleted topic to the topic that is restored in its place. */
+/** Maps an MQTT session's offsets in a deleted topic to the topic that was restored from its backup. */
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { lastRestoreOf, timelineOf } from '@relevo/controller/topic-image';
@@ -23,8 +23,9 @@ export const topicAt = (image: ClusterImage, key: string): StoredTopic | undefin
   image.storedTopics.get(splitKey(key)[0] as Uuid);
 
 /**
- * Compares a deleted partition with another, where one was restored from a backup of the other.
- * Returns the offset up to which their records are identical, or undefined if they are unrelated.
+ * Returns the offset up to which the deleted partition `deletedKey` and the partition `key` have
+ * the same records, because one was restored from a backup of the other. Undefined if they are
+ * unrelated.
  */
 export function sharedEnd(
   image: ClusterImage,
@@ -39,7 +40,7 @@ export function sharedEnd(
   return forkBetween(before, timelineOf(topic))?.ends[number];
 }
 
-/** Returns `offsets[key]`. A restored partition without an entry inherits that of the partition it replaces. */
+/** Returns `offsets[key]`. For a partition restored from a backup, it falls back to the offset in the original. */
 export function offsetIn(image: ClusterImage, offsets: Offsets, key: string): number | undefined {
   if (key in offsets || !lastRestoreOf(topicAt(image, key))) return offsets[key];
   const related = Object.entries(offsets).flatMap(([other, offset]) => {

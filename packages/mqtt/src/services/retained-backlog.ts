@@ -1,17 +1,14 @@
 /**
- * Tracks the retained messages that an MQTT session's new subscriptions have yet to receive, with a
- * pending query for each subscription. A live record must not overtake the retained message of its
- * MQTT topic name, so the record waits while a query may still return that message. A waiting
- * record blocks its partition, so the queries that records wait for are served first.
+ * Tracks the retained messages that an MQTT session's new subscriptions have yet to receive. A
+ * newly published message must not overtake the older retained message with the same MQTT topic
+ * name, so it waits. That blocks its whole partition for the session, so the subscriptions that
+ * cause such a wait get their retained messages first.
  */
 import type { Offsets, Progress, RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
 import { FilterTree } from './filter-tree.ts';
 
-/**
- * Limit for the topic filters whose retained messages are fetched together. Live messages queue up
- * behind the fetched ones.
- */
+/** The most topic filters whose retained messages are fetched at once. More would delay newly published messages. */
 const ROUND_FILTERS = 100;
 /**
  * Limit for pending retained queries with the same filter. A device that repeats its SUBSCRIBE and
@@ -33,9 +30,9 @@ export class RetainedBacklog {
   readonly #held = new Map<string, Place>();
 
   /**
-   * Returns the subscriptions that still wait for retained messages, to be stored with the MQTT
-   * session. With `isCompact`, an entry omits `before` (the offsets at which its subscription
-   * began) if the previous entry has the same value. Older brokers cannot read that form.
+   * Returns the subscriptions that have yet to get their retained messages, in the form stored with
+   * the MQTT session. With `isCompact`, start offsets that equal those of the previous entry are
+   * omitted; older brokers cannot read that form.
    */
   stored(isCompact: boolean): Progress['retained'] {
     return [...this.#queries].map(({ filter, after, before }, at, all) =>
@@ -73,8 +70,8 @@ export class RetainedBacklog {
   }
 
   /**
-   * Returns true, and remembers the record, if its delivery must wait because a new subscription
-   * has yet to get the retained message of the same MQTT topic name.
+   * Whether a record must wait, because a new subscription has yet to get the older retained
+   * message with the same MQTT topic name. If so, that subscription is served first.
    */
   hold(record: Place): boolean {
     if (this.#queries.size === 0 || this.#holders(record).length === 0) return false;
@@ -89,9 +86,9 @@ export class RetainedBacklog {
   }
 
   /**
-   * Chooses the subscriptions whose retained messages are fetched together next. All of the chosen
-   * subscriptions began at the same log offsets, and only the first may have received some of its
-   * retained messages already.
+   * Chooses the subscriptions whose retained messages are fetched in the next request. A request
+   * has one set of offsets and one paging cursor. So all must have begun at the same offsets, and
+   * all but the first must be at their first page.
    */
   nextRound(): Query[] {
     const urgent = new Set([...this.#held.values()].flatMap((held) => this.#holders(held)));

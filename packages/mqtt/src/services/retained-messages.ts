@@ -63,9 +63,9 @@ export class RetainedMessages {
   }
 
   /**
-   * Returns one page of retained messages for the query. `more` lists further topic filters; the
-   * first few of them get a page each in the same call. After an error, the result is one empty
-   * page.
+   * Fetches one page of retained messages for `query` and, as far as they fit into the response,
+   * for the topic filters in `more`. After an error it returns an empty page, so the caller
+   * retries.
    */
   async find(query: RetainedQuery, more: readonly string[] = []): Promise<[Page, ...Page[]]> {
     const { retained, image, timers, logger } = this.#deps;
@@ -87,8 +87,8 @@ export class RetainedMessages {
   }
 
   /**
-   * Starts reading the topics' partitions for retained messages. The coordinator repeats the call
-   * every second, so a reader that fails just ends.
+   * Starts scanning the topics' partitions for retained messages, where no scan is running. It is
+   * called every second, which also restarts failed scans.
    */
   follow({ topicIds, positions }: Followed): void {
     const { image, logger } = this.#deps;

@@ -24,8 +24,8 @@ export class MqttRights {
   }
 
   /**
-   * Returns the error if the caller may not subscribe. `filter` is without `$share/GROUP/`, and
-   * `topics` are the topics that its names map to.
+   * Returns an error if the caller may not subscribe to the MQTT topic `filter`, given without any
+   * `$share/GROUP/` prefix. `topics` are the Relevo topics that store the matching messages.
    */
   subscribeRefusal(
     caller: Caller,
@@ -33,9 +33,9 @@ export class MqttRights {
     topics: readonly string[],
   ): ApiError | undefined {
     const access = this.#access;
-    // With `acl.mode=learn`, which audits missing permissions, check every MQTT topic name that the
-    // filter matches. Deliveries are not audited, so only this check can report a name that the
-    // client may not read.
+    // Normally, permission for some of the filter's MQTT topics is enough, as each delivery is
+    // checked too. But `acl.mode=learn` must log all missing permissions, and does not log
+    // deliveries, so there the whole filter is checked.
     const extent = access.mode === 'learn' ? 'all' : 'some';
     const holds = (topic: string): boolean =>
       access.holdsMqtt(caller, 'subscribe', { filter, topic, extent });

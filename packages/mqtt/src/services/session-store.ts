@@ -69,8 +69,8 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
   const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
   return retrying(
     deps,
-    // Do not retry a CONNECT refused for lack of session memory. That lasts long, so let the device
-    // retry.
+    // Do not retry a CONNECT that was refused because the memory for sessions is full. That will
+    // not change soon, so leave retrying to the client.
     ({ code }) => (kind !== 'connect' || code !== 'THROTTLED') && clock.monotonicMs() < endMs,
     () => coordinators.call(clientId, kind, request),
     RETRY,
@@ -78,13 +78,13 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
 }
 
 export class SessionStore {
-  /** The QoS 2 messages that the next `save` adds to the coordinator's outbox. */
+  /** The QoS 2 messages that the next `save` hands to the session's coordinator, to be written to their topics. */
   readonly outbox: OutboxEntry[] = [];
   /** The topics of the QoS 2 messages whose PUBREL the next `save` stores. */
   readonly releasedTopics: string[] = [];
   /**
-   * Whether `save` also stores the session's subscriptions. Set it while they are changing: a
-   * session that resumed with new read offsets but outdated subscriptions would skip messages.
+   * Whether `save` also stores the MQTT session's subscriptions. Set it while they are changing. If
+   * only the offsets were saved, a resumed session would have old subscriptions, and skip messages.
    */
   isSavingSubscriptions = false;
   readonly #session: Stateful;
@@ -99,8 +99,8 @@ export class SessionStore {
   }
 
   /**
-   * Stores the MQTT session's state at its coordinator. Once a save has failed, all later saves
-   * fail too. Otherwise they could store a packet id whose message was lost with the failed save.
+   * Stores the MQTT session's state at its coordinator. Once a save has failed, all later ones fail
+   * too, or they could record a QoS 2 message as received although the failed save has lost it.
    */
   save(): Promise<void> {
     if (!this.#isLastWaiting) this.#last = this.#last.then(() => this.#write());

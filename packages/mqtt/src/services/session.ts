@@ -29,9 +29,9 @@ import type { SubscriptionsDeps } from './subscriptions.ts';
 
 const GROUP_MAX = 1_000;
 /**
- * How long a coordinator's confirmation that this broker owns an MQTT session stays valid. After
- * that, the session's requests wait for a new confirmation, because another broker may have taken
- * the session over while this one was frozen.
+ * An MQTT client's requests are handled only if the coordinator has confirmed within this time that
+ * its connection still owns the session. Otherwise they wait, because another broker may have taken
+ * over the session while this one was frozen.
  */
 export const CONFIRMED_MS = 3_000;
 const UNCONFIRMED_MAX_MS = 15_000;
@@ -51,8 +51,8 @@ export interface SessionOptions extends ConnectRequest, SessionState {
   readonly confirmedMs: number;
   readonly epoch: number;
   /**
-   * Requests an early heartbeat to the session's coordinator. Called when the coordinator has not
-   * confirmed since `sinceMs` that this connection still owns the session.
+   * Requests an early heartbeat, to have the coordinator confirm that this connection still owns
+   * its MQTT session. The confirmation must be newer than `sinceMs`.
    */
   readonly onDoubt: (sinceMs: number) => void;
   readonly onClosed: () => void;
@@ -149,10 +149,7 @@ export class Session implements DeviceSession {
     return this.#subscriptions.count;
   }
 
-  /**
-   * Restores the stored subscriptions; call it before other methods. If it fails, the session holds
-   * nothing, and must not be stored.
-   */
+  /** Restores the stored subscriptions. Call it first; if it fails, discard the session without saving it. */
   resume(state: SessionState): Promise<void> {
     return this.#subscriptions.resume(state);
   }
@@ -216,8 +213,8 @@ export class Session implements DeviceSession {
   }
 
   /**
-   * Fails the session if its coordinator has not confirmed it for too long, and stores its progress
-   * when due. Call it every second.
+   * Periodic upkeep; call it every second. Saves the MQTT session when due, and closes the
+   * connection if the session's coordinator has been unreachable for too long.
    */
   review(nowMs: number, isBrokerIsolated: boolean): void {
     if (nowMs - this.confirmedMs > (isBrokerIsolated ? CONFIRMED_MS : UNCONFIRMED_MAX_MS))
@@ -285,8 +282,8 @@ export class Session implements DeviceSession {
   ): Promise<void> {
     const all = group.flatMap(({ items }) => items);
     const hasShared = all.some(({ filter }) => isShared(filter));
-    // No message may be delivered before its SUBACK. Only a shared subscription could deliver while
-    // `change` is still running, so only then are deliveries held back this early.
+    // Pause deliveries, as none may precede its SUBACK. A shared subscription can start delivering
+    // during `change`, so pause now. For ordinary ones, pausing after `change` is early enough.
     this.#isSubscribing = hasShared;
     this.#store.isSavingSubscriptions = true;
     const outcomes = await change(all);

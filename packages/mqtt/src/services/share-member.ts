@@ -23,8 +23,8 @@ export interface ShareMemberDeps extends SessionStoreDeps {
 }
 
 /**
- * Returns the broker that runs a shared subscription, given its stored session. If no live broker
- * does, returns this broker.
+ * Returns the broker that distributes an MQTT shared subscription's messages, or this broker if no
+ * live one does. `client` is the subscription's internal session.
  */
 export function brokerOfShare(
   { image, nodeId }: ShareMemberDeps,

@@ -1,9 +1,8 @@
 /**
- * Runs MQTT shared subscriptions. Each is a persistent session of its own, with
- * `$share/GROUP/filter` as its client id, and is stored, fenced and listed like any other session.
- * The broker of the first subscriber connects to that session as its client. That broker forwards
- * each message to one subscriber, on any broker, and acknowledges the message once the subscriber
- * has acknowledged it.
+ * Runs MQTT shared subscriptions. Each is implemented as an internal persistent session with the
+ * client id `$share/GROUP/filter`. The first subscriber's broker acts as that session's client: it
+ * forwards each message to one subscriber, on any broker, and acknowledges the message once the
+ * subscriber has.
  */
 import { messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
@@ -29,10 +28,7 @@ export interface SharesDeps extends SessionDeps {
 
 interface Item {
   readonly tag: number;
-  /**
-   * The packet id with which this broker received the message for the shared subscription, which is
-   * an MQTT session of its own. 0 with QoS 0.
-   */
+  /** The message's packet id in the internal MQTT session that feeds the shared subscription; 0 for QoS 0. */
   readonly packetId: number;
   readonly message: LoggedMessage;
 }
@@ -140,8 +136,8 @@ class Share implements Receiver {
   async #open(name: string): Promise<void> {
     const { coordinators, connections, expirySeconds, nodeId } = this.#deps;
     const before = await coordinators.call(name, 'read', { clientId: name });
-    // Ask whether any stored session still has this shared subscription. If none has, it starts
-    // clean, so that the next member gets no old messages.
+    // If no stored session has this shared subscription any more, discard the subscription's old
+    // state (`cleanStart`), so that its next subscriber gets no old messages.
     const subscribed = await Promise.all(coordinators.callEach('isSubscribed', { filter: name }));
     const session = await connections.open(CLUSTER, {
       clientId: name,
@@ -149,8 +145,8 @@ class Share implements Receiver {
       cleanStart: !subscribed.includes(true),
       expirySeconds,
       receiveMaximum: IN_FLIGHT_MAX,
-      // Do not take over the shared subscription's MQTT session if another connection has held it
-      // meanwhile. `subscribed`, which decides whether it starts clean, would be out of date.
+      // Give up if another connection has opened the shared subscription's session since it was
+      // read above, because the decision on `cleanStart` would be out of date.
       mayReplace: (previous) =>
         isSameConnection(previous.connection, before?.client.connection) &&
         brokerOfShare(this.#deps, previous) === nodeId,

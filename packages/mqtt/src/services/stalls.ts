@@ -23,8 +23,8 @@ export class Stalls {
   }
 
   /**
-   * Returns when this broker's last stall ended. It checks for a new stall itself, because sockets
-   * may be served before timers.
+   * Returns when this process last woke from a freeze (stall). It first checks for a new one,
+   * because after a freeze, socket events may run before the timer that detects it.
    */
   lastEndMs(): number {
     const nowMs = this.#deps.clock.monotonicMs();
@@ -35,8 +35,9 @@ export class Stalls {
   }
 
   /**
-   * Returns the earliest time at which a packet that was read at `readMs` may have arrived. Shortly
-   * after a stall, that is the start of the stall.
+   * Returns the earliest time at which a packet that was read at `readMs` may have arrived. If the
+   * process was frozen just before, the packet may have waited in the socket since the freeze
+   * began.
    */
   arrivalMs(readMs: number): number {
     return readMs < this.lastEndMs() + BACKLOG_MS ? Math.min(readMs, this.#startMs) : readMs;

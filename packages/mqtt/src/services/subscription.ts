@@ -13,7 +13,7 @@ export interface Subscription {
   options: StoredSubscription;
 }
 
-/** An MQTT session as a partition's reader (`Feed`) sees it. No method calls back into a feed. */
+/** The interface through which a partition's reader (`Feed`) serves an MQTT session. It never re-enters the feed. */
 export interface Subscriber {
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   /**
@@ -24,6 +24,6 @@ export interface Subscriber {
   wants(partition: string, offset: number): boolean;
   /** Reports that `count` records were deleted before the subscriber had read them. */
   missed(partition: Partition, count: number): void;
-  /** The log has lost its records from `end` on, and their offsets are used again. */
+  /** Reports that the partition was truncated at the offset `end`, so later offsets will be reused. */
   truncated(partition: string, end: number): void;
 }

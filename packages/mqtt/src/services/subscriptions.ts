@@ -19,10 +19,7 @@ const FILTERS_LENGTH_MAX = 1_000_000;
 const SHARED_MAX = 100;
 /** The estimated heap size of a subscription, and of each `/`-separated level of its topic filter. */
 const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
-/**
- * The size of a SUBSCRIBE with all filters that a session may have: three bytes for each character,
- * and a few for each filter.
- */
+/** The size limit of a SUBSCRIBE packet. It fits all topic filters that a session may have, in UTF-8. */
 export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
 
 export interface SubscriptionsDeps extends DeliveriesDeps, ShareMemberDeps {

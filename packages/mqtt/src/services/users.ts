@@ -1,7 +1,4 @@
-/**
- * Looks up the user that owns an MQTT session in the cluster metadata, such as whether the user has
- * a password or was deleted.
- */
+/** Tells MQTT session coordinators whether a user has a password or was deleted, from the cluster metadata. */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';

@@ -49,11 +49,11 @@ export async function decodeJobs(
   const runs: { attempt: number; records: JobRecord[] }[] = [];
   let bytes = 0;
   let index = 0;
-  /** The next acquired offset, which is in `ranges[index]`. */
+  /** The offset of the next acquired record to decode. */
   let next = ranges[0]?.firstOffset ?? Infinity;
   /**
-   * Stops decoding, and returns the jobs so far. The first undecoded record is to be acknowledged
-   * with `action`, and all later acquired records are to be given back to the share group.
+   * Ends decoding early. Returns the decoded jobs, and acknowledgements for the other acquired
+   * records: `action` for the first of them, and `giveBack` (make available again) for the rest.
    */
   const stop = (action: AcknowledgeAction = { type: 'giveBack' }): DecodedJobs => {
     const rest: Acknowledgement[] =

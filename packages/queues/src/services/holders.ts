@@ -9,8 +9,8 @@ import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { QueueCall, WorkerDeps } from './queue-stream.ts';
 
 /**
- * Limit for the disconnected lock holders that are remembered. The jobs of further holders are
- * delivered again when their locks expire.
+ * The most disconnected workers that get a timer to release their jobs. The jobs of further workers
+ * are released only when their locks expire.
  */
 const AWAY_MAX = 20_000;
 
@@ -60,8 +60,8 @@ export class Holders {
     this.#connected.delete(key);
     if (this.#away.size >= AWAY_MAX) return;
     const { queueSettings, timers } = this.#deps;
-    // After a long silence the transport may have closed the connection of a worker that is only
-    // busy. Such a worker keeps its locks for their full duration.
+    // If the worker was silent for long, the connection may have timed out although the worker is
+    // only busy. Then keep its jobs locked for the full lock duration.
     const lockMs = silentMs < SILENCE_MS ? 0 : queueSettings.of(holder.group).recordLockDurationMs;
     this.#away.set(
       key,

@@ -26,7 +26,7 @@ export class JoinStream implements QueueStream<JoinRequest> {
   readonly #deps: WorkerDeps;
   #member: QueueMember | undefined;
   #timer: TimerHandle | undefined;
-  /** The `metadataIndex` of a join response that back-pressure is holding up, or undefined if there is none. */
+  /** Set while back-pressure delays the response to a worker's join: the metadata log index to send in it. */
   #waitingIndex: number | undefined;
 
   constructor(call: QueueCall<Joined>, deps: WorkerDeps) {

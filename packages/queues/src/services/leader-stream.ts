@@ -25,12 +25,9 @@ import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 import { TopicFeed } from './topic-feed.ts';
 import type { FeedOwner } from './topic-feed.ts';
 
-/**
- * To estimate a worker's clock between its messages, the broker assumes that it runs at least at
- * this fraction of the speed of the broker's own clock.
- */
+/** When estimating a worker's clock, the broker assumes that it runs at most 1% slower than the broker's own. */
 const CLOCK_RATE_MIN = 0.99;
-/** Limit for the clock value that a worker sends. Larger values might not fit into an answer. */
+/** The largest clock reading that a worker may send. It is echoed in responses, so it must stay a safe integer. */
 const CLOCK_MAX_MS = 2 ** 50;
 
 export class LeaderStream implements QueueStream<LeaderWorkRequest> {
@@ -40,15 +37,12 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   #holder: ShareMember | undefined;
   #feeds: readonly TopicFeed[] = [];
   #state: 'working' | 'stopping' | 'ended' = 'working';
-  /**
-   * When the last request arrived. `#workerMs` is a lower bound of the worker's clock at that time.
-   */
+  /** When the worker's last request arrived, by this broker's clock. */
   #heardMs = 0;
   #workerMs = -Infinity;
   /**
-   * The time, on the worker's clock, at which this broker last confirmed that the worker holds its
-   * jobs. Without a newer confirmation, the worker gives them up shortly before the grace period
-   * for disconnected workers has passed.
+   * The last time, by the worker's clock, at which this broker confirmed the worker's job locks. If
+   * no newer confirmation arrives, the worker stops its jobs before the broker would release them.
    */
   #vouchedMs = 0;
   #unanswered = 0;
@@ -217,7 +211,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     );
   }
 
-  /** Returns the message being collected, which is sent at the end of this event-loop turn. */
+  /** Returns the next message to the worker, for adding to it. It is sent at the end of this event-loop turn. */
   #next(): Outbox {
     if (this.#outbox === undefined) {
       this.#outbox = { jobs: [], bytes: 0, drained: new Set(), outcomes: [], warning: '' };
@@ -232,9 +226,9 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
     const settings = this.#deps.queueSettings.of(this.#holder.group);
     this.#call.caller.allowSilence?.(settings.recordLockDurationMs);
-    // In a queue that is ordered by key, extend the worker's hold on its jobs only while this
-    // broker is sure that it still leads. Otherwise the worker must stop before a new leader hands
-    // out the same keys.
+    // In a key-ordered queue, confirm the worker's job locks only while this broker is sure to be
+    // the leader. Without confirmations the worker stops, before a new leader can give jobs with
+    // the same keys to another worker.
     if (settings.ordering !== 'key' || this.#deps.partitions.hasLease())
       this.#vouchedMs = this.#workerClockMs();
     const hasRoom = this.#call.stream.send({

@@ -1,6 +1,7 @@
 /**
- * What operators do with queues (share groups). Any broker serves it: the group coordinator has the members, the share
- * coordinator the offsets, and the metadata the settings. All calls reject with an ApiError.
+ * Admin operations on queues (share groups). Any broker serves them, by calling the group
+ * coordinator for members and the share coordinator for offsets. Failures are reported as
+ * ApiErrors.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
@@ -307,7 +308,7 @@ export class QueueAdmin {
       options.keepsSettings !== true &&
       (await this.#settings.describe(group)).some(({ isDefault }) => !isDefault);
     await this.#whileEmpty(group, [], async (exists) => {
-      // A client that fetches without joining leaves offsets without a group.
+      // Offsets can exist without the group, if a client has fetched without joining it.
       const isKnown = exists || deletesSettings || (await this.#offsets(group)).length > 0;
       if (!isKnown) throw unknownGroup(group);
       await this.#access.audited(caller, 'deleteGroup', { group }, this.#deps.shares.delete(group));
@@ -386,7 +387,8 @@ export class QueueAdmin {
       deletes = (await work(exists)) === 'delete';
     } finally {
       await groups.call('unlockShareGroup', { group, deletes }).catch((error: unknown) => {
-        // A failed unlock matters only for a deletion, because the lock expires by itself.
+        // Ignore a failed unlock, as the lock times out, unless this call was also to delete the
+        // group.
         if (deletes || !(error instanceof ApiError)) throw error;
       });
     }

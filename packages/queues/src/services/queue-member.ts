@@ -122,7 +122,8 @@ export class QueueMember {
   async #beat(): Promise<void> {
     const heartbeat = this.#send(this.#epoch);
     this.#heartbeat = heartbeat;
-    // After any failure, the next heartbeat joins again.
+    // Reset the epoch until the response arrives, so that the next heartbeat rejoins if this one
+    // fails.
     this.#epoch = JOIN_EPOCH;
     this.#epoch = await heartbeat;
   }

@@ -30,10 +30,7 @@ interface QueueSettingsChange {
   readonly unset?: readonly string[] | 'others';
   /** If true, `set` does not overwrite values that the group already has. Default: false. */
   readonly onlyIfUnset?: boolean;
-  /**
-   * The user who sets the dead-letter topic in `set`, and with whose rights dead letters are
-   * written. Default: nobody is known.
-   */
+  /** If this change sets the dead-letter topic, the user whose ACLs then apply to writing dead letters. */
   readonly owner?: Actor | undefined;
   /** Checks the change without making it. Default: false. */
   readonly validateOnly?: boolean;
@@ -65,10 +62,10 @@ export class QueueSettings {
   }
 
   /**
-   * Changes a group's settings atomically. Resolves when this broker has the change; other brokers
-   * may lag behind. Rejects with INVALID_CONFIG for an unknown setting or an invalid value. A
-   * change without an effect normally writes nothing. With `operator` (the caller of an admin call)
-   * it still goes to the controller, so that an earlier, delayed change cannot be applied after it.
+   * Changes a group's settings atomically, or rejects with INVALID_CONFIG. Resolves when this
+   * broker has the change; others may lag behind. A change that has no effect is skipped, unless an
+   * admin (`operator`) asks for it. Then it still goes to the controller, so that an earlier,
+   * delayed request cannot overwrite it.
    */
   async change(wanted: QueueSettingsChange, operator?: Caller): Promise<void> {
     const { image, controller, admin, freshness } = this.#deps;

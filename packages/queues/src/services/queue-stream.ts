@@ -56,9 +56,9 @@ export interface QueueStream<Request> {
   onMessage(request: Request): void;
   onDrain?(): void;
   imageChanged?(): void;
-  /** The caller has ended its side. The call ends when this resolves. */
+  /** Called when the worker has closed its side of the stream. The stream ends when this resolves. */
   finish(): Promise<void>;
-  /** The caller has lost its login or its rights: releases its jobs. `stop` follows. */
+  /** Releases the worker's jobs, because its login has expired or it has lost permission. Called before `stop`. */
   revoke?(): Promise<void> | void;
   stop(): void;
 }

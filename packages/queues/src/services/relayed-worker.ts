@@ -39,8 +39,8 @@ import type { Workers } from './workers.ts';
 /** At most this many characters of the client id go into the member id. */
 const CLIENT_ID_LENGTH = 100;
 /**
- * How long memory stays reserved for a job that was given back for lack of memory. The job may
- * never return, because another worker may have taken it.
+ * If a job is returned to its queue for lack of memory, memory is reserved for its redelivery. The
+ * reservation ends after this time, because another worker may have taken the job.
  */
 const ROOM_KEPT_MS = 1_000;
 
@@ -66,7 +66,7 @@ export interface WorkResponse {
 }
 
 interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
-  /** Names this delivery on this stream. */
+  /** Identifies this delivery of the job. It is unique within the worker's stream. */
   readonly id: number;
   readonly topic: string;
   readonly attempt: number;
@@ -92,8 +92,7 @@ export function relayWork(
 ): Work {
   const openAt: RelayDeps['openAt'] = deps.brokerCalls.defineStream(
     QUEUES_WORK,
-    // Run with the cluster's own rights, because the forwarding broker has already authorized the
-    // worker.
+    // Skip ACL checks (`CLUSTER`): the forwarding broker has already authorized the worker.
     (_: Caller, stream) => workers.workAtLeader(CLUSTER, stream),
     olderWork(deps.brokerCalls),
   );
@@ -110,7 +109,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #leaders = new Map<string, BrokerId>();
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
-  /** The memory reserved for the jobs of the next response, until that is passed to the stream. */
+  /** The memory reserved for the jobs in the next message to the worker, until that message is sent. */
   readonly #room: Reservation;
   #lacksRoom = false;
   #lastJobBytes = Infinity;
@@ -206,10 +205,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     });
   }
 
-  /**
-   * An estimate of how many jobs fit into memory now. No more are requested from the partition
-   * leaders, because they send all that is requested, and jobs that do not fit must be given back.
-   */
+  /** Estimates how many jobs fit into free memory. No more than that are requested from the partition leaders. */
   get #jobsWithRoom(): number {
     const { isTight, readBytes } = this.#deps.fetchBudget.responses;
     return isTight ? Math.max(1, Math.floor(readBytes / this.#lastJobBytes)) : Infinity;
@@ -266,10 +262,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     this.#reviewPause();
   }
 
-  /**
-   * Collects the jobs for the next message to the worker: no more than the worker has asked for
-   * (its credit), and than fit into free memory.
-   */
+  /** Collects the jobs for the next message to the worker, limited by its demand and by free memory. */
   #takeJobs(): QueueJob[] {
     const jobs: QueueJob[] = [];
     for (let bytes = 0; this.#free > 0 && bytes < JOBS_BYTES_AIM;) {
@@ -309,7 +302,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     });
   }
 
-  /** The stream is paused while too many acknowledgements wait, or the caller does not read. */
+  /** Pauses the worker's stream while too many acknowledgements are pending, or it does not read responses. */
   #reviewPause(): void {
     if (this.#isBlocked || this.#unanswered >= WORKER_JOBS_MAX) this.#call.stream.pause();
     else this.#call.stream.resume();

@@ -47,9 +47,9 @@ const PARTITIONS_MAX = 500_000;
 /** The estimated heap size of one partition in a share session. */
 const PARTITION_BYTES = 200;
 /**
- * Limit for the wait of a ShareFetch that has a strict record limit, if its topics also have
- * partitions on other brokers. With such a record limit, Kafka's consumer asks one broker at a
- * time, so a long wait here would delay the records on the other brokers.
+ * The longest wait of a ShareFetch with a strict record limit, if its topics also have partitions
+ * on other brokers. In that mode, Kafka's share consumer fetches from one broker at a time, so a
+ * long wait here would keep it from fetching from the others.
  */
 const TURN_WAIT_MS = 50;
 
@@ -81,7 +81,7 @@ export interface ShareFetch extends ShareRequest, Omit<AcquireRequest, 'partitio
   readonly invalid: string | undefined;
   /** Any object that stands for the client's connection: see `disconnected`. */
   readonly connection: object;
-  /** The client knows only this broker, and gets the records of all leaders through it. */
+  /** Whether the client connects only to this broker, which then fetches from the other leaders for it. */
   readonly isRelayed: boolean;
 }
 
@@ -166,8 +166,8 @@ export class ShareSessions {
       acknowledged,
       fetches ? this.#acquire(caller, session, request, onGone, reservation) : [],
     ]);
-    // Keep the records' memory reserved a moment longer, until the connection has the response and
-    // counts that memory itself.
+    // Release the records' memory reservation only after the response is queued on the connection,
+    // which then accounts for those bytes.
     if (reservation.bytes > 0) this.#deps.timers.soon(() => reservation.release());
     // Return no records if the share session has ended meanwhile: ending it has released the
     // records that this fetch acquired.
@@ -185,7 +185,7 @@ export class ShareSessions {
     for (const session of this.#byConnection.get(connection) ?? []) this.#close(session);
   }
 
-  /** The acknowledgements take effect within this call. Resolves when they are replicated or refused. */
+  /** Applies a request's acknowledgements synchronously, and resolves when they are replicated or refused. */
   async #acknowledge(
     caller: Caller,
     session: Session,
@@ -269,9 +269,8 @@ export class ShareSessions {
     }
     const refusal = old ? undefined : this.#deps.stateBudgets.refusal('share_sessions');
     if (refusal !== undefined) throw new ApiError('SHARE_SESSION_LIMIT_REACHED', refusal);
-    // A share session that this broker proxies to other leaders locks its records under a unique
-    // name. Otherwise the end of the member's old session could reach a leader late, and release
-    // the new session's records.
+    // If this broker proxies the session to other leaders, make the member name unique per session.
+    // Otherwise a delayed request to release the old session's records could release the new one's.
     const suffix = isRelayed ? `@${caller.address}/${++this.#opened}` : '';
     const holder = { caller, group, member: member + suffix };
     const source = isRelayed ? this.#deps.sharesOfLeaders : this.#deps.shares;

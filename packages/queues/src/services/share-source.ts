@@ -1,4 +1,4 @@
-/** Where a share session gets its records: from this broker's partitions, or through the relay from all leaders. */
+/** Where a share session gets its records: from this broker's partitions, or by proxying to all leaders. */
 import type {
   AcknowledgeRequest,
   AcquireOutcome,

@@ -132,8 +132,8 @@ export class SharesOfLeaders implements ShareSource {
   }
 
   /**
-   * Asks the leaders for records: first in turn without waiting, then all at once with the
-   * request's wait. `end` may be called several times, and the first call decides.
+   * Asks the partition leaders for records one by one, without waiting. If none has any, long-polls
+   * all of them at once. The result is passed to `end`, which must ignore all but its first call.
    */
   async #search(search: Search, end: (outcome: AcquireOutcome) => void): Promise<void> {
     const leaders = this.#leadersOf(search.request);

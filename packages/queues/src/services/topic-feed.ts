@@ -63,7 +63,7 @@ export class TopicFeed {
   #pause: TimerHandle | undefined;
   #pauses = 0;
 
-  /** `index`: the position of the topic in the worker's list. */
+  /** `name` is the topic, and `index` is its position in the worker's list of subscribed topics. */
   constructor(name: string, index: number, owner: FeedOwner, deps: WorkerDeps) {
     this.#name = name;
     this.#index = index;
@@ -194,7 +194,7 @@ export class TopicFeed {
         receiveBytesMax: owner.receiveBytesMax,
       };
       const { runs, bytes, rest, tooLarge } = await decodeJobs(acquired, limits, codecs);
-      // Acknowledge the records that are not sent to the worker. If this fails, their locks expire.
+      // Give back or reject the records that are not sent. If that fails, their locks just expire.
       if (rest.length > 0)
         shares.acknowledge({ ...owner.holder, at, acknowledgements: rest }, () => undefined);
       if (runs.length === 0) {

@@ -107,9 +107,9 @@ export class Acquisition implements Waiter {
       for (const { at, share } of level) {
         const grant = share.acquire({ member, maxRecords, isStrict });
         if (grant === undefined) continue;
-        // Partitions of equal priority are served round-robin. Only the first one that grants
-        // records goes to the back of that order, because the records of later partitions may not
-        // fit into the response.
+        // Partitions of equal priority take turns. Only the first one that has records moves to the
+        // back of the line. The others keep their place, because their records may not fit into
+        // this response.
         if (granted.length === before) {
           share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
         }

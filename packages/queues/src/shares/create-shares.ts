@@ -36,8 +36,8 @@ import { ShareMetrics } from './share-metrics.ts';
  */
 const ITEM_BYTES = 64;
 /**
- * How long `__share_group_state` keeps tombstones. The stored result of each queue job leaves a
- * tombstone. If they were kept for a whole day, a coordinator would need minutes to load.
+ * How long `__share_group_state` keeps tombstones. Every expired job result leaves one, so with the
+ * default of one day, a coordinator would need minutes to load the topic.
  */
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 

@@ -1,7 +1,7 @@
 /**
- * Share coordinators regularly tell partition leaders to load the share partitions that have failed
- * records still to be written to a dead-letter topic. A new leader does not know which share groups
- * read its partitions, so it would otherwise never write those of a group without consumers.
+ * Share coordinators regularly remind partition leaders of failed records that are still to be
+ * written to a dead-letter topic. A new leader otherwise loads a share group's state only when a
+ * consumer fetches, so it would never write the dead letters of a group without consumers.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';

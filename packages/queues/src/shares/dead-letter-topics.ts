@@ -18,8 +18,8 @@ import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-i
 import { leaderOf } from './partition-leaders.ts';
 
 /**
- * The options for appending dead letters. The kind `relay` declares that sequence numbers are never
- * reused, so that the log deduplicates retries even after a cluster failover or a restore.
+ * The options for appending dead letters. `producerKind: 'relay'` promises that sequence numbers
+ * are never reused, so the log can deduplicate retries even after a cluster failover or a restore.
  */
 const APPEND = {
   origin: 'client',

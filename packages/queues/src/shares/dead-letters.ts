@@ -1,10 +1,9 @@
 /**
- * Writes the dead letters of one share partition, one batch at a time:
+ * Writes the failed jobs of one share partition to the dead-letter topic, one batch at a time.
  *
- *     store that the jobs have failed ─> store the batch's producer id and sequence ─> append it ─> archive the jobs
- *
- * After an unknown outcome or a failover, the batch is repeated with the stored id and sequence, so the dead-letter topic
- * recognises a duplicate. Jobs stay unfinished for as long as their letters cannot be written.
+ * The jobs' failure, and then the batch's producer id and sequence number, are persisted before the
+ * append. After a timeout or a failover, the batch is repeated with the same numbers, so that it is
+ * deduplicated. The jobs count as finished only once the append has succeeded.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -53,9 +52,9 @@ export class DeadLetters {
    */
   #singlyTo = -1;
   /**
-   * The source offset at which to look for the next records to write to the dead-letter topic. It
-   * skips a record that this topic has refused, so that later records are not blocked. When no
-   * later records are left, it returns to 0 to retry the skipped ones.
+   * The next dead-letter batch takes failed jobs from this offset on. It moves past a record that
+   * the dead-letter topic refuses, so that later ones are not blocked. When no later ones are left,
+   * it returns to 0, to retry the skipped records.
    */
   #from = 0;
   #notBeforeMs = 0;
@@ -126,8 +125,9 @@ export class DeadLetters {
   }
 
   /**
-   * Whether this dead-letter batch was prepared in a mirror's source cluster, but never written. A
-   * failover registers all producer ids in the mirrored log, so an unknown id has written nothing.
+   * Whether this dead-letter batch was prepared in another cluster before a failover, but is not in
+   * this cluster's log. A failover marks the producer ids of all mirrored records as issued, so a
+   * producer id that is not issued has no records here.
    */
   async #isOfSource(batch: DeadLetterBatch): Promise<boolean> {
     const { image, freshness } = this.#deps;
@@ -194,8 +194,8 @@ export class DeadLetters {
             sequence: 0,
             offsets,
           };
-    // The new batch now owns the next sequence numbers. Forget the previous batch, so that a later
-    // attempt cannot derive the same numbers from it for different dead letters.
+    // Sequence numbers are derived from the last written batch. Forget that batch now, so that the
+    // numbers just assigned can never be given to different dead letters.
     this.#last = undefined;
     const { jobs } = this.#source.core;
     jobs.deadLetters = batch;

@@ -1,9 +1,8 @@
 /**
- * A lease that lets a partition's leader hand out share group records (jobs) without asking the
- * share coordinator, yet keep invariant S1: a finished job is never delivered again. A leader holds
- * the lease while its knowledge of leader elections is no older than a third of the broker session
- * timeout. A new leader waits that long before it opens the share state, so the old and the new
- * leader never hold the lease at the same time.
+ * A finished job must never be delivered again (invariant S1), not even by a deposed leader. So a
+ * leader hands out jobs without asking the share coordinator only while it holds this lease: its
+ * information about leader elections must be no older than a third of the broker session timeout. A
+ * new leader waits that long before it loads the share state, so the two leases never overlap.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -28,9 +27,7 @@ export class DeliveryLease {
     this.#deps = deps;
   }
 
-  /**
-   * Whether this leader holds the lease, so that no successor can have opened the share state yet.
-   */
+  /** Whether this leader can be sure that no newer leader has loaded the partition's share group state. */
   isHeld(at: LogQuery): boolean {
     const { lifecycle, image } = this.#deps;
     const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch;

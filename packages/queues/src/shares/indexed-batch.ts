@@ -24,7 +24,7 @@ import { RecordCursor } from '@relevo/record/records';
 const BATCH_BYTES = 768;
 const INDEX_BYTES = 16;
 
-/** Records by their index in the batch; `to` is not included. */
+/** A range of record indexes within a batch: [from, to). */
 export interface Span {
   readonly from: number;
   readonly to: number;
@@ -67,10 +67,7 @@ export class IndexedBatch {
     return this;
   }
 
-  /**
-   * Presents the batch's records as jobs. Keys and headers are read only when they are asked for,
-   * which must be in order of index.
-   */
+  /** Presents the batch's records as jobs. They are decoded lazily, so access them in ascending order. */
   jobs(wallMs: number): BatchJobs {
     let cursor: RecordCursor | undefined;
     let read = 0;
@@ -98,7 +95,7 @@ export class IndexedBatch {
     return { from: this.#indexOf(firstOffset), to: this.#indexOf(lastOffset + 1) };
   }
 
-  /** The records from the start of `range` that have consecutive offsets and fit into `maxBytes`; at least one. */
+  /** Selects records from the start of `range`, up to the first offset gap or `maxBytes`, but at least one. */
   runOf(range: OffsetRange, maxBytes: number): Span {
     const all = this.spanOf(range);
     const { from } = all;

@@ -1,8 +1,7 @@
 /**
- * Reads the log for one share partition. From each batch, it caches the records (jobs) that are in
- * the share partition's in-flight window, or whose delivery time is near. Delayed jobs can be
- * spread over the whole log, so they are read ahead. One read of a batch then serves all its jobs
- * that are due in the next seconds.
+ * Reads the log for one share partition, and caches the records (jobs) that will be delivered soon.
+ * Delayed jobs can be spread over the whole log, so they are read shortly before they are due. One
+ * read of a batch then serves all its jobs that are due in the next seconds.
  */
 import { ApiError } from '@relevo/base/errors';
 import { learnKeys } from '@relevo/coordination/shares/job-intake';
@@ -32,14 +31,14 @@ const LOOKUP_BYTES = 4 * 1024;
 const SOON_MS = 20_000;
 
 /**
- * Gets each batch of a read, and the offset after it. `batch` is undefined for a stretch without
- * jobs. Returns false to stop the read.
+ * A callback for each record batch that is read from the log. `batch` is undefined for offsets that
+ * have no jobs, such as transaction markers. Return false to stop reading.
  */
 type Visitor = (batch: IndexedBatch | undefined, nextOffset: number) => boolean;
 
 export interface Collected {
   readonly batches: readonly Uint8Array[];
-  /** The size of the collected batches without compression. */
+  /** The uncompressed size of the record batches, in bytes. */
   readonly plainBytes: number;
   /** The offset of the first record that was left out for lack of room; Infinity if none was. */
   readonly endOffset: number;
@@ -50,7 +49,7 @@ export class JobReader {
   readonly #core: SharePartition;
   readonly #deps: ShareDeps;
   readonly #cached: CachedBatches = [];
-  /** The last read-ahead covered the delayed jobs (queue records) that are due up to this time. */
+  /** The delayed jobs that are due up to this time have already been read into the cache. */
   #readAheadToMs = 0;
   #isReadingAhead = false;
   #isClosed = false;
@@ -174,17 +173,14 @@ export class JobReader {
   }
 
   /**
-   * Delayed jobs that are due up to this time are read ahead. It is `SOON_MS` from now or, if some
-   * jobs are overdue, `SOON_MS` after the earliest due time.
+   * Delayed jobs that are due up to this time are read into the cache. If some jobs are overdue, it
+   * is counted from the earliest due time instead of from now.
    */
   get #soonMs(): number {
     return Math.min(this.#deps.clock.wallMs(), this.#core.jobs.delayed.nextDueMs) + SOON_MS;
   }
 
-  /**
-   * Reads the batch with the first record of `range` from the log. If that job is gone, returns the
-   * next offset to try.
-   */
+  /** Reads the batch that has the record at `firstOffset`. If that record is gone, returns the next offset to try. */
   async #lookUp(
     { firstOffset, lastOffset }: OffsetRange,
     hasTurn = true,
@@ -229,9 +225,9 @@ export class JobReader {
   }
 
   /**
-   * Reads batches of the log from `offset` on. Calls `visit` at least once, unless the reader is
-   * closed. The bytes of a batch are valid only during that call. `hasTurn` says that the caller
-   * already holds one of the limited slots for concurrent reads (`ReadTurns.run`).
+   * Reads batches from `offset` on, and passes them to `visit`, which must not keep their bytes.
+   * `visit` is called at least once, unless the reader is closed. Concurrent reads are limited by a
+   * semaphore; `hasTurn` says that the caller already holds a permit.
    */
   async #read(
     offset: number,

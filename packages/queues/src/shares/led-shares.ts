@@ -205,8 +205,9 @@ export class LedShares {
     this.#timer ??= this.#deps.timers.after(REVIEW_EVERY_MS, () => {
       this.#timer = undefined;
       for (const share of this.#all) share.review();
-      // Only report the memory use. The coordinators enforce the limit for new queues, because a
-      // leader cannot tell a new queue from an existing one that has failed over to it.
+      // Report the queues' memory use, but enforce no limit here. Only new queues may be refused,
+      // and only the coordinators can tell them from existing queues that have just moved to this
+      // leader.
       let queues = SHARE_BYTES * this.#all.size;
       for (const { jobs } of this.#all)
         if (jobs) queues += RANGE_BYTES * (jobs.window.ranges.length + jobs.delayed.pageCount);

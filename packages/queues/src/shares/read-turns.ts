@@ -1,4 +1,4 @@
-/** Limits the concurrent reads of all share partitions, because each may hold a batch of the largest size. */
+/** Limits the concurrent log reads of all share partitions, because each read may need memory for a huge batch. */
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 
@@ -29,7 +29,7 @@ export class ReadTurns {
     }
   }
 
-  /** Lets other reads use this read's slot until `loaded` resolves. Call it only within `run`. */
+  /** Gives up this read's semaphore permit while it waits for `loaded`. Call it only inside `run`. */
   async yieldUntil(loaded: Promise<void>): Promise<void> {
     this.#free.release();
     await loaded;

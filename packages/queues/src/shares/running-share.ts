@@ -1,10 +1,10 @@
 /**
- * One share partition, while this broker leads its partition under one epoch:
+ * Runs one share partition on the partition's leader, for one leader epoch:
  *
  *     loading ──(the coordinator has sent the state)──> serving ──(the epoch ends)──> ending ──> closed
  *
- * While it is ending, members can still finish the jobs that they hold. In any state it closes when a write is refused or the
- * group is reset, and it closes when nobody uses it. The next request loads it again.
+ * In the state `ending`, members can still finish the jobs that they hold. The share partition also
+ * closes if a state write is refused, the group is reset, or it is idle. The next request reloads it.
  */
 import { concatBytes } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
@@ -40,16 +40,10 @@ const IDLE_MS = 5 * 60_000;
 
 /** A request that waits for records. */
 export interface Waiter {
-  /**
-   * Whether the request is held back for a share partition that is still loading its state or
-   * reading its log, and so may have records in a moment.
-   */
+  /** Whether the request waits for a share partition that is still loading its state or reading its log. */
   readonly isDeferred: boolean;
   attempt(): void;
-  /**
-   * Ends the request, because the share partition cannot serve it. Without a refusal, the member
-   * can simply ask again.
-   */
+  /** Ends the waiting request, which `share` cannot serve. If there is no error (`refusal`), the member may retry. */
   abort(share: RunningShare, refusal: Refusal | undefined): void;
 }
 
@@ -70,10 +64,7 @@ export const NO_RECORDS: GrantedRecords = {
 export class RunningShare {
   /** The requests that wait for records, longest waiting first. */
   readonly waiters: Set<Waiter> = new Set();
-  /**
-   * Resolves when the share partition serves or has closed. A refusal says why it could not be
-   * loaded.
-   */
+  /** Resolves when the share partition has loaded its state or has closed, with an error if loading failed. */
   readonly loaded: Promise<Refusal | undefined>;
   /**
    * This partition's place in the round robin of acquiring records. Among partitions of equal
@@ -95,7 +86,7 @@ export class RunningShare {
    */
   #takeoverMs = Infinity;
   #whyClosed: Refusal | undefined;
-  /** The state of reading jobs from the log. After `failed`, the next `review` tries again. */
+  /** The state of reading jobs from the log. A failed read is retried at the next periodic check (`review`). */
   #reading: 'idle' | 'busy' | 'failed' = 'idle';
   /**
    * Whether a member has used this share partition. Only then is state created at the coordinator;
@@ -176,7 +167,8 @@ export class RunningShare {
       { ...demand, highWatermark: led.highWatermark },
       nowOf(this.#deps),
     );
-    // If another broker may lead already, the coordinator must confirm that these jobs are still unfinished.
+    // A newer leader may exist, and may have finished these jobs. If so, write to the share
+    // coordinator before delivering them: it refuses the writes of a deposed leader.
     const isInDoubt = grant !== undefined && !this.#deps.deliveryLease.isHeld(this.#id);
     if (isInDoubt) this.#core.jobs.changed();
     this.#startWork();
@@ -209,8 +201,8 @@ export class RunningShare {
   }
 
   /**
-   * Whether the share partition still accepts these acknowledgements although its leader epoch has
-   * ended. Locks cannot be renewed then.
+   * Whether these acknowledgements are still accepted although this broker's leader epoch has
+   * ended. For a short time, members may finish their jobs, but not renew their locks.
    */
   finishes({ acknowledgements }: AcknowledgeRequest): boolean {
     return (
@@ -221,17 +213,16 @@ export class RunningShare {
   }
 
   /**
-   * Applies a member's acknowledgements. Call it only while the share partition is serving, or if
-   * `finishes(request)` is true. Acknowledgements that are written to the share coordinator do not
-   * need this broker's leader lease, because the coordinator refuses a leader that was replaced.
+   * Applies a member's acknowledgements. Call it only in the state `serving`, or if
+   * `finishes(request)` is true. Only acknowledgements that are not persisted need a check that
+   * this broker still leads, because the share coordinator refuses a deposed leader's writes.
    */
   acknowledge(
     { member, acknowledgements }: AcknowledgeRequest,
     done: (refusal: Refusal | undefined) => void,
   ): void {
-    // If jobs are ordered by key, even a lock renewal is written to the coordinator, which refuses
-    // a replaced leader. That leader must not extend a lock on a key that its successor is about to
-    // hand out.
+    // Lock renewals are persisted only in a key-ordered queue. The write fails on a deposed leader,
+    // which must not extend a lock while the new leader hands out jobs with the same key.
     const needsWrite =
       this.#settings.ordering === 'key' || acknowledgements.some(({ type }) => type !== 'renew');
     if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
@@ -273,8 +264,8 @@ export class RunningShare {
   }
 
   /**
-   * Stops handing out jobs, because the leader epoch has ended. Returns false if the share
-   * partition had nothing to finish, and has closed.
+   * Stops handing out jobs, because the leader epoch has ended. Returns true if the share partition
+   * stays open for acquired jobs or unsaved changes, and false if it has closed.
    */
   end(refusal: Refusal): boolean {
     if (
@@ -337,8 +328,8 @@ export class RunningShare {
     };
     let state = this.#hasMembers ? undefined : await open();
     if (state === undefined && this.#hasMembers) {
-      // The start offset is looked up before the state is opened, so that `latest` includes what is
-      // produced while the coordinator starts.
+      // Look up the start offset before calling the share coordinator, which may be slow to start.
+      // Otherwise the reset policy `latest` would skip the records produced during that wait.
       const offset = await retrying(deps, shouldContinue, () =>
         firstOffsetOf(this.#id.group, this.#id, deps),
       );

@@ -25,11 +25,9 @@ import type { ShareDeps } from './share-deps.ts';
 import type { ShareStart } from './share-io.ts';
 
 const PEEK_MAX = 1_000;
-/**
- * Limit for the job histories in one call to the coordinator. Each can have large progress data.
- */
+/** The most jobs whose errors and progress are fetched in one call to the share coordinator. Each can be large. */
 const HISTORIES_PER_CALL_MAX = 100;
-/** How long to wait for a leader, and to try again during a failover. */
+/** The timeout of a call to a partition leader, and also how long failed calls are retried. */
 const RETRY_TIMEOUT_MS = 3_000;
 const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 
@@ -136,7 +134,7 @@ export class ShareAdmin {
 
   /**
    * Tells the leaders to unload these share partitions after a reset or deletion. A leader that
-   * does not answer finds out with its next write or check.
+   * misses this call finds out when it next contacts the share coordinator.
    */
   async #tellLeaders(group: string, partitions: readonly PartitionAddress[]): Promise<void> {
     await Promise.all(

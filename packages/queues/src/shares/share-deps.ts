@@ -35,7 +35,7 @@ export interface ShareDeps extends Pick<
   readonly deliveryLease: DeliveryLease;
   readonly cache: BatchCache;
   readonly reads: ReadTurns;
-  /** The current size limit for the records of one answer. It shrinks while memory is short. */
+  /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */
   readonly readBytes: () => number;
   readonly deadLetterTopics: DeadLetterTopics;
   readonly shareMetrics: ShareMetrics;

@@ -26,9 +26,9 @@ export interface ShareIo {
   start(group: string, at: PartitionAddress): Promise<boolean>;
 
   /**
-   * Locks records for the member. `done` is called exactly once, possibly within this call. The returned function ends
-   * the wait: `done` is then called at once, or soon if records are already locked. The caller must deliver those or
-   * give them back. A member may have several requests at a time.
+   * Waits for records, and locks them for the member. `done` is called exactly once, possibly
+   * synchronously. The returned function cancels the wait, but `done` may still get records, which
+   * the caller must deliver or give back. A member may have several requests at a time.
    */
   acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void;
 

@@ -19,7 +19,7 @@ export const readLimitOf = ({ isolationLevel }: ShareSettings): 'stable' | 'comm
 
 /** Where the group starts if it has never read the partition (`share.auto.offset.reset`). */
 export async function firstOffsetOf(group: string, at: LogQuery, deps: ShareDeps): Promise<number> {
-  // The setting may just have been changed through another broker.
+  // Refresh the metadata: `share.auto.offset.reset` may just have been set through another broker.
   await deps.freshness.untilCurrent();
   const settings = deps.settingsOf(group);
   const reset = settings.autoOffsetReset;

@@ -1,6 +1,7 @@
 /**
- * The link from one share partition to its coordinator. One write is in flight, and it is repeated unchanged until its
- * outcome is known. The changes that happen meanwhile share the next write.
+ * Persists one share partition's state at the share coordinator. Only one write is in flight, and
+ * it is retried unchanged until its outcome is known. Later changes are combined into the next
+ * write.
  */
 import type { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
@@ -28,10 +29,7 @@ const STALLED_MS = 1_000;
  */
 const BEHIND_WRITES = 3;
 const PENDING_WRITES_MAX = 64;
-/**
- * How often a share partition's leader with no state to write asks the share coordinator whether
- * the group's offsets have been reset.
- */
+/** How often an idle share partition asks the share coordinator whether the group's offsets have been reset. */
 const CHECK_EVERY_MS = 5_000;
 
 interface Caller {
@@ -141,8 +139,8 @@ export class StateStore {
   }
 
   /**
-   * Times out callers that wait for a write, and checks now and then whether this writer was
-   * fenced. Must be called regularly.
+   * Periodic upkeep: times out callers that wait for the state to be persisted, and occasionally
+   * asks the share coordinator whether this leader was fenced.
    */
   review(): void {
     const nowMs = this.#deps.clock.monotonicMs();
@@ -155,7 +153,7 @@ export class StateStore {
     this.#deps.coordinators
       .call(this.#writer.group, 'check', this.#writer)
       .catch((error: unknown) => {
-        // Only being fenced is final. After any other error, the next check tries again.
+        // Give up only if the coordinator has fenced this leader. Other errors are retried later.
         if (isFenced(error)) this.#events.failed(error);
       });
   }

@@ -97,8 +97,8 @@ export class MarkerSender {
     );
     if (written.every(Boolean)) {
       this.#count(order);
-      // Tell the coordinator that all markers are written. The transaction stays in `#jobs` until
-      // it answers, so that `send` ignores a repeated request for the same markers.
+      // Tell the coordinator that all markers are written. Keep the entry in `#jobs` until the
+      // coordinator answers, so that a repeated request does not write the same markers again.
       await this.#repeat(job, () => this.#deps.report(shard, order));
     }
     if (this.#jobs.get(order.transactionalId) === job) this.#jobs.delete(order.transactionalId);

@@ -37,8 +37,8 @@ export class MarkerWriter {
   }
 
   /**
-   * Writes a marker that a transaction coordinator has sent. Unlike `write`, it checks the leader
-   * epoch, and ignores late copies of earlier markers.
+   * Writes a marker that a transaction coordinator has sent. Refuses it if it is meant for another
+   * leader epoch, and ignores delayed duplicates of earlier markers.
    */
   async writeOrdered(ordered: OrderedMarker): Promise<void> {
     const { topicId, partition, leaderEpoch, marker } = ordered;

@@ -1,10 +1,10 @@
 /**
- * What operators ask the leaders of partitions about producers (KIP-664). Any broker answers, and all calls reject with an
- * ApiError.
+ * Admin queries about the producers of partitions (KIP-664). Any broker serves them.
  *
- * A transaction hangs if it is open in a partition, but no coordinator will send a marker there. That takes a loss of data,
- * such as an unclean election. The leader looks at its partition, asks all coordinators, and looks again. A coordinator knows
- * a live transaction from before its first record until after its marker, so a live one is never taken for hanging.
+ * A transaction hangs if it is open in a partition, but no coordinator will send it a marker. That
+ * happens only after data loss, as in an unclean election. It is reported if it is open both before
+ * and after all coordinators have answered that they do not know it. A healthy transaction cannot
+ * be reported, as its coordinator knows it from before its first record until after its marker.
  */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';

@@ -1,11 +1,10 @@
 /**
- * Appends the batches of transactions (KIP-890). A batch may start a transaction in a partition only if the coordinator will
- * send a marker there. Otherwise the transaction would hang, and block read_committed consumers for ever.
+ * Appends transactional batches. A batch may start a transaction in a partition only if the
+ * coordinator will send a marker there, or read_committed consumers would be blocked forever.
  *
- *     verify ──ongoing──────────────────────────────────────────────────────> append
- *        └─────guard──> the coordinator adds or verifies ──the guard holds──> append with the guard
- *
- * Later batches of the producer wait behind the first, so their order is kept. `Produces` limits their bytes.
+ * So a transaction's first batch waits until the coordinator has added or verified the partition. A
+ * verification guard (KIP-890) detects if the transaction ends meanwhile. The producer's later
+ * batches wait behind the first, to keep their order. `Produces` limits their memory.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
@@ -27,7 +26,7 @@ import type {
 import type { ProduceRequest } from '@relevo/services/core/produces';
 import type { TransactionalWrite, Transactions } from './transactions.ts';
 
-/** How long the coordinator is asked again before the producer gets a retriable error. */
+/** How long calls to the transaction coordinator are retried before the producer gets a retriable error. */
 const RETRY_MS = 2_000;
 
 export interface TransactionalAppendsDeps extends Pick<
@@ -51,10 +50,10 @@ export class TransactionalAppends {
   /** Batches that wait for the coordinator, by partition and producer. */
   readonly #waiting = new Map<string, Batch[]>();
   /**
-   * The lowest sequence number that was refused because the transaction coordinator was
-   * unreachable, keyed by the producer's verification guard (KIP-890). Higher sequence numbers are
-   * refused until the producer retries the refused batch. Otherwise a log that does not know the
-   * producer yet could accept batches out of order.
+   * For each producer's verification guard (KIP-890), the lowest sequence number that was refused
+   * because the transaction coordinator was unreachable. Later batches are refused until that one
+   * is retried. A log accepts any sequence number from a producer that it does not know yet, so
+   * they could otherwise be written out of order.
    */
   readonly #missing = new WeakMap<VerificationGuard, number>();
 
@@ -119,8 +118,8 @@ export class TransactionalAppends {
   }
 
   /**
-   * Asks the transaction coordinator to add or verify the partition, with retries. A returned
-   * verification guard (KIP-890) proves that no marker of the producer has arrived meanwhile.
+   * Asks the transaction coordinator to add or verify the partition. Retries after a retriable
+   * error, or if a marker of the producer arrived meanwhile, which invalidates the guard (KIP-890).
    */
   async #confirm(
     write: TransactionalWrite,

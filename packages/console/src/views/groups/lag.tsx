@@ -38,7 +38,7 @@ export const LAG_TIME_COLUMN: Column<ReportedLag> = {
   cell: age,
 };
 
-/** Returns the state to show for a group. Problems come first, because a stable group may make no progress. */
+/** Returns a group's status label: a problem such as `stalled` if there is one, otherwise its Kafka state. */
 export function stateOf(group: ReportedLag & { readonly state: string }): string {
   if (group.stalls) return 'stalled';
   if (group.blockedPartitions) return 'blocked';

@@ -67,7 +67,7 @@ export function Pipelines(): VNode {
   );
 }
 
-/** Links to a pipeline and fetches its status, so that only the rows on the screen cause requests. */
+/** A table cell that links to a pipeline. It also fetches the status, so only displayed rows cause requests. */
 function Name({
   id,
   onStatus,

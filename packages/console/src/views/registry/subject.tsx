@@ -87,7 +87,7 @@ function Differences({ before, after }: Record<'before' | 'after', Schema>): VNo
   );
 }
 
-/** Returns a schema's lines for a diff. They include references, metadata and rules, which can change alone. */
+/** Returns the lines to compare between schema versions: the schema's text, references, metadata and rules. */
 function linesOf({ type, text, references, metadata, ruleSet }: Schema): string[] {
   const indented = (json: string): string =>
     indentJson(json)

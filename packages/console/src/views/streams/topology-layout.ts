@@ -1,6 +1,7 @@
 /**
- * Places a topology in rows, from top to bottom. A box is in the row below its lowest input, and as near to the middle of its
- * inputs as there is room. An edge gets a place of its own in each row that it passes, so it never runs behind a box.
+ * Lays out the diagram of a stream topology in rows, from top to bottom. Each box is centered below
+ * its inputs as far as space allows. An edge gets its own slot in each row that it crosses, so it
+ * never runs behind a box.
  */
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { sum } from '../../lib/format.ts';

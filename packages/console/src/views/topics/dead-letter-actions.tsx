@@ -65,7 +65,7 @@ export function DeadLetterActions({
   );
 }
 
-/** For dead letters that name no group, limits a retry to the topics `origins`, and lists them in the dialog. */
+/** If the chosen dead letters belong to no group, restricts their retry to the source topics `origins`. */
 const withTargets = ({ selection, what }: Chosen, origins: readonly string[]): Chosen =>
   selection.group === ''
     ? { selection: { ...selection, to: [...origins] }, what: `${what} (to ${origins.join(', ')})` }

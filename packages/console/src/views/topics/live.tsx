@@ -9,7 +9,7 @@ import { Empty, Notice } from '../../components/states.tsx';
 import { Skipped } from './record-tools.tsx';
 
 const KEPT_MAX = 200;
-/** Records are parsed and rendered in steps, so a busy topic cannot freeze the page. */
+/** New records are rendered in batches at this interval, so that a busy topic cannot freeze the page. */
 const RENDER_EVERY_MS = 250;
 
 export function Live({ input }: { input: Input<'followRecords'> }): VNode {

@@ -1,4 +1,4 @@
-/** Where browsing and searching begin and end, as fields of a form and as parameters of the URL. */
+/** The form fields and URL parameters that select the range of records to browse or search. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import {

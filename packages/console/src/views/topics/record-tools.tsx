@@ -1,4 +1,4 @@
-/** What goes with each list of records: what it leaves out, how its keys are shown, and its export. */
+/** The controls around a list of records: notices about skipped records, the key format, and export. */
 import type { ApiRecord, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { Select } from '../../components/fields.tsx';

@@ -12,7 +12,7 @@ export interface AssignorMember {
 }
 
 export interface AssignorInput {
-  /** The members, in an order that survives their restarts. The assignors depend on that order. */
+  /** The group's members, sorted so that a restarted static member keeps its position, and so its assignment. */
   readonly members: readonly AssignorMember[];
   readonly topics: ReadonlyMap<string, CatalogTopic>;
 }

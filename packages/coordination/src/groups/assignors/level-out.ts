@@ -1,7 +1,7 @@
 /**
- * Balances members with different subscriptions. While a member has at least two partitions more
- * than another, one partition moves: directly, or along a chain in which each member passes on a
- * different one. Each round makes the counts more equal, so the loop ends.
+ * Balances members with different subscriptions. While member A has at least two partitions more
+ * than member B, A gives one to B. If B reads none of A's topics, A gives one to some member C, and
+ * C gives another to B. Each round makes the counts more equal, so the loop ends.
  */
 import type { Share } from './share.ts';
 
@@ -20,7 +20,7 @@ export function levelOut(shares: readonly Share[]): void {
     poorestFirst.sort((a, b) => a.count - b.count);
     const most = poorestFirst.at(-1)?.count ?? 0;
     isLevel = true;
-    /** Caches failed searches: by subscription, the partition count at which no member could spare another one. */
+    /** By subscription, the partition count of a member that found no donor. Members with as many need not search. */
     const hopeless = new Map<string, number>();
     for (const share of poorestFirst) {
       if (share.count + 2 > most) break;

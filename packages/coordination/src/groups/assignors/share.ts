@@ -34,7 +34,7 @@ export class Share {
     return rack !== undefined && topics.get(topicId)?.racks(partition).includes(rack) === true;
   }
 
-  /** Removes partitions until `quota` are left: those in other racks first, and evenly from all topics. */
+  /** Takes partitions from this member until `quota` are left, first those without a replica in its rack. */
   giveUpTo(quota: number, topics: ReadonlyMap<string, CatalogTopic>): Place[] {
     if (this.count <= quota) return [];
     const places = [...this.partitions].flatMap(([topicId, numbers]) =>

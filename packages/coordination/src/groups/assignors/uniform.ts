@@ -1,8 +1,7 @@
 /**
- * `uniform`: all members get equally many partitions, or one more, and as few partitions as
- * possible move. Members that read different topics get numbers as equal as their topics allow.
- * Where racks are known, a partition that has to move goes to a member in the rack of a replica if
- * one has room. No partition moves only for that.
+ * The `uniform` assignor. The members' partition counts differ by at most one, as far as their
+ * subscriptions allow, and as few partitions as possible move. A partition that has to move anyway
+ * preferably goes to a member in the same rack as one of its replicas.
  */
 import type { Partitions } from '../partitions.ts';
 import { addPartition } from '../partitions.ts';
@@ -64,7 +63,7 @@ function readSameTopics(members: readonly AssignorMember[]): boolean {
   );
 }
 
-/** Returns how many partitions each member gets. Any remainder goes to the members that have the most. */
+/** Returns each member's target partition count. In an uneven split, those that own the most now get one extra. */
 function setQuotas(
   shares: readonly Share[],
   topics: ReadonlyMap<string, CatalogTopic>,
@@ -77,7 +76,7 @@ function setQuotas(
   return new Map(ranked.map((share, rank) => [share, rank < withOneMore ? equal + 1 : equal]));
 }
 
-/** Deals partitions round-robin to members below their quota, so that each topic is spread over them. */
+/** Assigns partitions round-robin to the members that need more, preferring members in a replica's rack. */
 function handOut(
   places: readonly Place[],
   roomOf: (share: Share) => number,
