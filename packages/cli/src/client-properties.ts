@@ -110,7 +110,8 @@ async function loginOf(file: Properties): Promise<Partial<MirrorSource>> {
   if (jaas.get('tokenauth') === 'true') throw new Error(`it has a delegation token, but ${advice}`);
   const username = jaas.get('username') ?? get('sasl.username');
   const password = jaas.get('password') ?? get('sasl.password');
-  // Amazon's handler for OAUTHBEARER uses the same identity and port as AWS_MSK_IAM.
+  // Treat OAUTHBEARER with Amazon's callback handler as AWS_MSK_IAM: both log in with an IAM
+  // identity.
   if (
     mechanism === 'AWS_MSK_IAM' ||
     get('sasl.login.callback.handler.class').includes('.msk.auth.iam.')
@@ -150,7 +151,8 @@ async function oauthOf(
       'OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url, and sasl.oauthbearer.client.id and .client.secret, or sasl.jaas.config with clientId="…" clientSecret="…"',
     );
   const encoded = oauth('header.urlencode') === 'true' ? encodeURIComponent : String;
-  // The endpoint's CAs are among the JAAS options in Java, and in https.ca.* in librdkafka.
+  // Find the CA certificates for the OAuth token endpoint. Java clients set them as JAAS options,
+  // and librdkafka clients as `https.ca.*` properties.
   const stores = new Map(jaas.values);
   for (const name of ['ca.location', 'ca.pem']) stores.set(`ssl.${name}`, get(`https.${name}`));
   const { ca, key } = await tlsOf(propertiesOf(folder, stores), '');

@@ -133,7 +133,7 @@ function offlineLines({ ailing }: DescribedCluster): string[] {
   });
 }
 
-/** One line per damaged replica that is in use. */
+/** Returns one line of text for each replica that is still online although its log is corrupt. */
 export const damageLines = (nodes: Nodes): string[] =>
   [...nodes].flatMap(([id, { damagedReplicas }]) =>
     damagedReplicas.map((replica) => `broker ${id} has a damaged replica of ${replica}`),
@@ -202,6 +202,6 @@ export const quorumLine = ({
     ? 'no active controller'
     : `controller ${controllerId} (term ${controllerTerm}, committed index ${committedIndex})`;
 
-/** The label for the count of partitions with too few in-sync replicas, or with those in too few racks. */
+/** Returns the label "under min.insync.replicas". It also names min.insync.racks if brokers have racks. */
 export const underMinText = ({ brokers }: DescribedCluster): string =>
   `under min.insync.replicas${brokers.some(({ rack }) => rack) ? ' or min.insync.racks' : ''}`;

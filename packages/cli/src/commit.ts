@@ -3,8 +3,8 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 
 /**
- * The commit's hash, with `-dirty` after it if tracked files were changed, or undefined if it is not known.
- * Packages and images have it in a file beside the bundle. A clone asks git, so that a commit needs no new build.
+ * Returns the git commit of this program, if known, with `-dirty` appended for uncommitted changes.
+ * Release builds read it from `commit.txt`; a source checkout asks git.
  */
 export function findCommit(): string | undefined {
   const file = new URL('commit.txt', import.meta.url);

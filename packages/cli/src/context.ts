@@ -53,14 +53,14 @@ export interface CommandContext {
   readonly bootstrap: readonly string[];
   /** The options of the command line that say where and how to connect, by their long names. */
   readonly connectionOptions: Readonly<Record<string, string>>;
-  /** TLS and the login. The first call finds them for `addresses` (default: `bootstrap`), and may ask for the password. */
+  /** Returns the TLS options and credentials for connecting. The first call may prompt for a password. */
   readonly security: (addresses?: readonly string[]) => Promise<ConnectionSecurity>;
   /**
-   * Connects on the first call, until `signal` is aborted. `action` closes the connection at the end. With --follow or
-   * --watch, it is `waitForCluster`.
+   * Returns the command's client, and connects it on the first call. The client is closed when the
+   * command ends. With --follow or --watch, connecting is retried without a time limit.
    */
   readonly connect: (signal?: AbortSignal) => Promise<Relevo>;
-  /** For commands that run until they are stopped: connects however long it takes, and says why it waits. */
+  /** Connects to the cluster, retrying without a time limit. Tells the user why it is still waiting. */
   readonly waitForCluster: () => Promise<Relevo>;
   /** Extends a timeout by twice the time that `connect` took, to allow for a new connection on a slow link. */
   readonly allowing: (timeoutMs: number) => number;
@@ -113,7 +113,7 @@ export function action<Args extends readonly unknown[]>(
         session,
         options.follow === true || options.watch === true,
       );
-      // Commander has already checked the arguments and options.
+      // The cast is safe, because commander has already validated the arguments and options.
       host.exitCode = (await run(context, ...(args.slice(0, -1) as unknown as Args))) ?? EXIT.ok;
     } catch (thrown) {
       out.progressDone();
@@ -168,8 +168,8 @@ export function addressVariable(
 }
 
 /**
- * The addresses from --bootstrap, --profile, RELEVO_BOOTSTRAP (or its old name RELEVO_BROKERS), the profile
- * in use, or the default; the first that is given.
+ * Returns the bootstrap addresses. In order of precedence, they come from --bootstrap, --profile,
+ * RELEVO_BOOTSTRAP (or its old name RELEVO_BROKERS), the current profile, or the default.
  */
 export function bootstrapFrom(
   env: Host['env'],
@@ -203,7 +203,7 @@ class Session {
     this.given = given;
   }
 
-  /** Throws if the addresses are invalid, which does not matter to commands without a cluster. */
+  /** The bootstrap addresses. They are parsed lazily, so that an invalid one does not fail offline commands. */
   get bootstrap(): readonly string[] {
     return bootstrapFrom(this.#host.env, this.given);
   }
@@ -253,7 +253,7 @@ class Session {
       brokers: this.bootstrap,
       ...security,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
-      // Errors are thrown. A retry that succeeded is of no interest on a terminal.
+      // Hide the client's warnings about retries. A final failure is thrown, and printed then.
       logLevel: 'error',
       ...(signal !== undefined && { signal }),
     });
@@ -270,8 +270,8 @@ class Session {
 /** Prints an error on stderr and returns the exit code for it. */
 export function printError(out: Output, thrown: unknown): ExitCode {
   const { message, code, exitCode } = explain(thrown);
-  // Keep line breaks only in the CLI's own messages. In others they come from untrusted names, and
-  // are escaped.
+  // Only the CLI's own error messages may span several lines. In other errors, a line break could
+  // come from untrusted input, such as a group id, so it is escaped.
   const isLaidOut = thrown instanceof CommandError || code === 'INTERNAL';
   const text = `${out.noteStyle.red('relevo:')} ${message}`;
   if (out.json) out.note(JSON.stringify({ error: { code, message } }));
@@ -333,7 +333,7 @@ const kindOf = (exitCode: ExitCode): string => {
 const isSystemError = (thrown: unknown): thrown is Error & { readonly code: string } =>
   thrown instanceof Error && 'syscall' in thrown && 'code' in thrown;
 
-/** Checks the name, not the class, so that commands without a connection do not load the SDK. */
+/** Whether this is an error of the client SDK. It avoids `instanceof`, which would require loading the SDK. */
 const isClientError = (thrown: unknown): thrown is Error & { readonly code: string } =>
   thrown instanceof Error && thrown.name === 'RelevoError' && 'code' in thrown;
 

@@ -15,7 +15,7 @@ export interface BrokerAddress {
 export type BrokerAnswer<Response> = BrokerAddress &
   ({ readonly answer: Response } | { readonly answer: undefined; readonly error: RpcError });
 
-/** One answer per broker, in the order of `brokers`. */
+/** Sends the same request to all `brokers` in parallel. Returns the response or error of each, in order. */
 export async function askEachBroker<Request, Response>(
   context: CommandContext,
   brokers: readonly BrokerAddress[],

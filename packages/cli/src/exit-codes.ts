@@ -12,9 +12,9 @@ export const EXIT = {
   usage: 2,
   /** `verify receipt`: a record is lost, removed or aborted. Trying again does not help. */
   recordGone: 3,
-  /** `schema`: the check has run, and its answer is no. */
+  /** A `relevo schema` command has found a problem with a schema, such as an incompatibility. */
   checkFailed: 3,
-  /** `backup verify` and `backup drill`: the store or the cluster did not answer, so nothing is known. EX_TEMPFAIL. */
+  /** A backup could not be checked, because the object store or the cluster did not answer (EX_TEMPFAIL). */
   unavailable: 75,
   /** Invalid configuration file or environment. */
   configuration: 78,

@@ -1,6 +1,7 @@
 /**
- * Options of Kafka's tools, kcat and rpk, with what to use here. They are not accepted as aliases: several
- * letters mean something else in each tool.
+ * Hints for users who type an option of Kafka's tools, kcat or rpk: each names Relevo's equivalent.
+ * The options are not accepted as aliases, because the same letter means different things in those
+ * tools.
  */
 import type { Command } from 'commander';
 
@@ -116,7 +117,7 @@ const HINTS: Readonly<Record<string, Hints>> = {
   },
 };
 
-/** Replaces commander's message about an option that another tool has. */
+/** Adds Relevo's equivalent to an "unknown option" error, if the option is one of Kafka's tools, kcat or rpk. */
 export function withForeignHint(command: Command, message: string): string {
   const option = /unknown option '([^'=]+)/.exec(message)?.[1];
   if (option !== undefined) {
@@ -128,7 +129,7 @@ export function withForeignHint(command: Command, message: string): string {
   return `${message.trimEnd()} -f means --follow; for a format, use --format.\n`;
 }
 
-/** Subcommands share the hints of their command. */
+/** Finds the hint for an unknown option: first among the hints of `command`, then among those of its parents. */
 function hintFor(command: Command, option: string): string | undefined {
   for (let at: Command | null = command; at !== null; at = at.parent) {
     const hint = HINTS[at.name()]?.[option];

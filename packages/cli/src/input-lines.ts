@@ -1,11 +1,11 @@
 /**
- * The lines of a file or of stdin, as UTF-8 if they are text. Binary input must stay byte for byte, so the first line
- * decides what the input is:
+ * Splits a file or stdin into lines. The first line decides whether the input is text or binary.
  *
- *     text      it is text, and begins with a byte order mark or text is `expected`. Marks are removed, UTF-16
- *               becomes UTF-8, and if the first line ends with CRLF, lines of text lose their CR. Without any LF,
- *               CR ends the lines.
- *     binary    anything else. Only the LF is removed.
+ * Input is text if that line is valid text, and either has a byte order mark or the caller expects
+ * text. It is converted to UTF-8 without byte order marks. CRLF line ends are removed if the first
+ * line has one. If the text has no LF at all, CR ends the lines.
+ *
+ * Binary input is split at LF, and is otherwise left unchanged.
  */
 import { concatBytes, utf8Encode } from '@relevo/base/bytes';
 import { markedEncoding, plainText, unmarkedUtf16, type Encoding } from '@relevo/base/saved-text';
@@ -41,7 +41,7 @@ export class InputLines {
     return this.#splitter.lines;
   }
 
-  /** Whether lines keep a CR that probably belongs to a Windows line end. */
+  /** Whether the input seems to have Windows line ends (CRLF), but is read as binary, so the CRs are not removed. */
   get keepsCr(): boolean {
     return this.#isCrlf && !this.#isText;
   }
@@ -93,8 +93,8 @@ export class InputLines {
     if (marked === undefined) {
       return this.#expected === 'text' ? (unmarkedUtf16(line) ?? 'utf-8') : undefined;
     }
-    // Binary data may start like a UTF-16 byte order mark. So also require an ASCII character, such
-    // as a line end.
+    // Binary data may start with a UTF-16 byte order mark by chance. So accept UTF-16 only if the
+    // decoded line also contains an ASCII character, such as a line end.
     const text = plainText(line, marked, { stream: line.length === HEAD_BYTES_MAX });
     return text !== undefined && (marked === 'utf-8' || /[\t-~]/.test(text)) ? marked : undefined;
   }

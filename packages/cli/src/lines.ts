@@ -1,6 +1,6 @@
 /**
- * Splits bytes into lines at LF. The LF is removed; a CR before it is kept, so that records give back the
- * original bytes. A last line without LF counts; nothing after the last LF is not a line.
+ * Splits bytes into lines at each LF. The LF is removed, but a CR before it is kept, so that binary
+ * data is not altered. Any bytes after the final LF form one more line.
  */
 import { concatBytes } from '@relevo/base/bytes';
 import { CommandError } from './exit-codes.ts';

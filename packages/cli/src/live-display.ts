@@ -25,7 +25,7 @@ export async function watch(
     try {
       show(await look());
     } catch (thrown) {
-      // Keep watching through an election.
+      // Show the error and keep refreshing: it may be temporary, as during a controller election.
       show(out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown));
     }
     await delay(everyMs, undefined, { signal }).catch(() => undefined);

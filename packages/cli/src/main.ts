@@ -1,4 +1,4 @@
-/** Entry point for the separate modules; bin/launch.cjs prefers the bundle, which starts faster. */
+/** The CLI's entry point when it runs unbundled. bin/launch.cjs prefers the bundled build, which starts faster. */
 import { main } from './process.ts';
 
 await main();

@@ -1,9 +1,9 @@
 /**
- * Output of a command. Results go to stdout, as text or as JSON (--json). Progress, notes and errors go to
- * stderr, so that a pipe only gets results.
+ * Output of a command. Results go to stdout, as text or as JSON (--json). Progress, notes and
+ * errors go to stderr, so that a pipe only gets results.
  *
- * Ids, keys and error messages are chosen by others, so all text is escaped here; only `bytes` writes as it is. Line
- * breaks are escaped where they cannot be layout: in cells, in notes, and in the value that `result` hands back.
+ * Ids, keys and error messages are untrusted, so every method except `bytes` escapes control
+ * characters. In table cells, notes and the strings of a result, line breaks are escaped too.
  */
 import type { Writable } from 'node:stream';
 import { createRequire } from 'node:module';
@@ -47,7 +47,7 @@ export class Output {
       this.#gone.abort();
     });
     streams.stdout.on('close', () => this.#gone.abort());
-    // Without stderr there is nowhere to report to; the exit code remains.
+    // Ignore errors from writing to stderr, because there is nowhere left to report them.
     streams.stderr.on('error', () => undefined);
   }
 
@@ -56,21 +56,21 @@ export class Output {
     return !this.#gone.signal.aborted;
   }
 
-  /** Aborted when `open` becomes false. */
+  /** Aborted when stdout is closed or can no longer be written. */
   get gone(): AbortSignal {
     return this.#gone.signal;
   }
 
-  /** Waits until stdout has taken everything. False: some of it may be lost. */
+  /** Waits until stdout is flushed. Returns false if it has closed or failed, so that output may be lost. */
   async written(): Promise<boolean> {
     if (this.open)
       await new Promise<void>((resolve) => this.#streams.stdout.write('', () => resolve()));
-    // A write's callback runs before the stream's error event.
+    // Wait one more event-loop turn: a failed write emits `error` only after calling its callback.
     await new Promise<void>((resolve) => void setImmediate(resolve));
     return this.open;
   }
 
-  /** Resolves when stdout has taken everything; rejects if results were lost. */
+  /** Waits until stdout is flushed. Rejects if a write has failed, unless the reader just closed the pipe. */
   async settled(): Promise<void> {
     await this.written();
     if (this.#failure === undefined) return;
@@ -91,7 +91,7 @@ export class Output {
     return this.#streams.stderr.isTTY === true;
   }
 
-  /** Prints the result of the command: `value` as one line of JSON, or the text that `human` makes of it. */
+  /** Prints the command's result: `value` as one line of JSON with --json, and otherwise `human(value)`. */
   result<Value>(value: Value, human: (shown: Value) => string): void {
     const text = this.json ? JSON.stringify(value) : human(printableCopy(value));
     if (text !== '') this.line(text);
@@ -148,7 +148,7 @@ export function table(
   rows: readonly (readonly Cell[])[],
   style: Style = NO_STYLE,
 ): string {
-  // Loaded only when needed: it takes a tenth of the start-up time.
+  // Load the table library lazily, because it would take a tenth of the CLI's start-up time.
   const CliTable = require('cli-table3') as typeof Table;
   const numeric = head.map(
     (_, column) =>
@@ -173,7 +173,7 @@ export function table(
 const show = (cell: Cell): string =>
   cell === undefined || cell === null ? '-' : escaped(String(cell));
 
-/** No lines, two spaces between columns: easy to read, copy, and cut by column. */
+/** The border characters for cli-table3 that give a table without borders, which is easy to copy and parse. */
 const PLAIN = {
   top: '',
   'top-mid': '',

@@ -2,6 +2,9 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import type { Environment } from './style.ts';
 
-/** Expands `~`, which shells leave in `--data=~/x`, and on Windows. A path that exists as it is written is kept. */
+/**
+ * Expands a leading `~` to the home directory, unless the literal path exists. Shells do not expand
+ * it in `--data=~/x`, or on Windows.
+ */
 export const pathOption = (path: string, env: Environment): string =>
   existsSync(path) ? path : path.replace(/^~(?=$|[/\\])/, () => env['HOME'] || homedir());

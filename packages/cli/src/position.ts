@@ -23,7 +23,7 @@ export function parsePosition(text: string, nowMs: number, option = '--from'): S
   );
 }
 
-/** Parses a time or an age to ms since 1970, and says how it was understood. */
+/** Parses a date or an age such as `15m` to a Unix timestamp in ms, and prints the resulting time on stderr. */
 export function momentOption(
   out: Output,
   option: string,
@@ -38,7 +38,7 @@ export function momentOption(
   return Math.max(0, timestamp);
 }
 
-/** Parses --deliver-at. The result gives the time for a record that is written at `nowMs`. */
+/** Parses --deliver-at, a delay or a date. Returns a function from a record's send time to its delivery time. */
 export function parseDeliverAt(text: string, startMs: number): (nowMs: number) => number {
   const delayMs = parseDuration(text);
   const atMs = parseTime(text) ?? NaN;

@@ -14,7 +14,7 @@ const host: Host = {
   program: fileURLToPath(
     new URL(import.meta.url.endsWith('.ts') ? './main.ts' : '../bin/launch.cjs', import.meta.url),
   ),
-  /** Handlers are installed on first use, so that other commands are ended by the signal at once. */
+  /** Aborted by Ctrl-C, SIGTERM or SIGHUP. A command that never reads this property is simply killed by them. */
   get signal(): AbortSignal {
     const stop = new AbortController();
     const asked = (): void => {

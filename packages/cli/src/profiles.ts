@@ -1,12 +1,12 @@
 /**
- * Profiles: named sets of an address and options, in `relevo/profiles.json` in the user's configuration
- * directory.
+ * A profile saves a cluster's address and CLI options under a name, in `relevo/profiles.json` in
+ * the user's configuration directory.
  *
  *     {"current":"prod","profiles":{"prod":{"bootstrap":"a:9093,b:9093","consume.format":"%k %v\\n"}}}
  *
- * A setting is an option's long name. With a command in front of it, it applies to that command only.
- * The command line always wins. The settings for TLS and logins, which include `password`, are only for the profile's
- * own addresses.
+ * Each key is an option's long name. A prefix such as `consume.` limits it to that command.
+ * The command line always wins. A profile's TLS settings and credentials are used only when
+ * connecting to that profile's `bootstrap` addresses.
  */
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -51,7 +51,7 @@ export function readProfiles(env: Environment): Profiles {
     const parsed: unknown = JSON.parse(text, asSetting);
     if (isProfiles(parsed)) return { ...NONE, ...parsed };
   } catch (thrown) {
-    // The parser quotes the text around a mistake, which may be a password.
+    // Remove the excerpt of the file from JSON.parse's message, because it may contain a password.
     throw unusable(file, messageOf(thrown).replace(/^.*(?= is not valid JSON$)/s, 'it'));
   }
   throw unusable(file, 'it does not contain profiles');
@@ -124,7 +124,7 @@ export function profileNamed(profiles: Profiles['profiles'], name: string): Prof
   throw usageError(`profile "${name}" does not exist: ${hint}`);
 }
 
-/** Returns the profile's TLS and login settings, but only if all `addresses` are the profile's own. */
+/** Returns the profile's TLS options and credentials, but only if all `addresses` are in its bootstrap list. */
 export function credentialsFor(
   env: Environment,
   profile: NamedProfile | undefined,
@@ -134,7 +134,8 @@ export function credentialsFor(
   const own = bootstrap.split(',').map((address) => address.trim());
   if (!addresses.every((address) => own.includes(address))) return {};
   const file = profilesFile(env) ?? '';
-  // Windows has access lists instead of modes. Kubernetes mounts a secret so that the group may read it.
+  // Refuse a file with secrets that other users can access. Group read access is allowed, because
+  // Kubernetes mounts secrets that way. Windows has no such mode bits to check.
   if (
     SECRETS.some((name) => name in settings) &&
     process.platform !== 'win32' &&
@@ -159,8 +160,8 @@ export const withoutSecrets = (settings: Profile): Profile =>
   );
 
 /**
- * Whether the command ignores a profile setting that names no command. For example, a default
- * `group` that is meant for `consume` must not become the --group of `acl grant`.
+ * Whether this command ignores a profile setting without a command prefix, such as `group` rather
+ * than `consume.group`. A group meant for `consume` must not become the --group of `acl grant`.
  */
 const isSpared = (command: Command, setting: string): boolean =>
   /^(acl|audit|mirror|quota|schema|user)\b/.test(pathOf(command)) &&
@@ -220,7 +221,7 @@ const replaces = (command: Command, given: Option, option: Option): boolean =>
     ([first, second]) => given.long === first && option.long === second,
   );
 
-/** The option of `command` that a setting stands for. */
+/** Finds the option of `command` that a profile setting refers to, such as --format for `consume.format`. */
 export function optionFor(command: Command, setting: string): Option | undefined {
   const at = setting.lastIndexOf('.');
   const scope = setting.slice(0, Math.max(at, 0));
@@ -229,7 +230,7 @@ export function optionFor(command: Command, setting: string): Option | undefined
   return command.options.find(({ long }) => long === `--${setting.slice(at + 1)}`);
 }
 
-/** The parsed value. Throws if the option does not accept it. */
+/** Parses the text of a profile setting as a value of the CLI option. Throws if it is invalid. */
 export function valueOf(option: Option, text: string): unknown {
   if (option.isBoolean()) {
     if (text === 'true' || text === 'false') return text === 'true';

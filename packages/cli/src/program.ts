@@ -162,7 +162,7 @@ export async function runProgram(argv: readonly string[], host: Host): Promise<v
       host.exitCode = printError(out, lost);
     });
     if (thrown.code === 'commander.version' && host.exitCode === EXIT.ok) {
-      // The commit goes to stderr, because scripts take all of stdout for the version.
+      // Print the git commit on stderr, because scripts expect only the version number on stdout.
       const { findCommit } = await import('./commit.ts');
       host.stderr.write(`commit ${findCommit() ?? 'unknown'}\n`);
     }
@@ -172,7 +172,7 @@ export async function runProgram(argv: readonly string[], host: Host): Promise<v
 /** The hidden command that the shell completion scripts call. */
 const COMPLETE = '__complete';
 
-/** The program, with the modules of these commands. The others only have a name and a summary. */
+/** Builds the CLI's command tree. Only the commands in `names` are loaded; the others are stubs for --help. */
 async function programWith(host: Host, names: readonly (string | undefined)[]): Promise<Command> {
   const program = new Command('relevo')
     .description('A replicated event log.')
@@ -215,7 +215,7 @@ function settle(command: Command, host: Host): void {
     getOutHasColors: () => hasColours(host.stdout, host.env),
     getErrHasColors: () => hasColours(host.stderr, host.env),
   });
-  // Commander removes the colours where there should be none.
+  // Always style the help text. Commander strips the styles if the output has no colour support.
   const { bold } = ALWAYS;
   command.configureHelp({ styleTitle: bold, styleCommandText: bold, styleOptionTerm: bold });
   command.showHelpAfterError(`(use --help for usage)`);

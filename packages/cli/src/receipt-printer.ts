@@ -1,4 +1,4 @@
-/** Prints the tokens of acknowledged records, for `produce --receipts`. */
+/** `produce --receipts`: prints a token for each written record, which `relevo verify receipt` can check later. */
 import type { Delivery } from '@relevo/client';
 import { utf8Encode } from '@relevo/base/bytes';
 import { CommandError } from './exit-codes.ts';

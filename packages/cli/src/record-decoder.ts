@@ -1,4 +1,7 @@
-/** --decode and --decode-keys. A record that cannot be decoded is shown as it is stored, and the command fails at its end. */
+/**
+ * Decodes records by their schemas, for --decode and --decode-keys. A record that cannot be decoded
+ * is printed raw, and the command exits with an error after printing the remaining records.
+ */
 import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
@@ -34,7 +37,7 @@ export class RecordDecoder {
     if (decodeKeys === true) this.#parts.push('key');
     if (decode === true) this.#parts.push('value');
     const { connect, out, signal } = context;
-    // Schema lookups are retried without limit, as a consumer retries an unavailable partition.
+    // Retry a schema lookup for as long as its error is retriable, without a time limit.
     this.#writers = new WriterSchemas(async (query) => {
       for (; ; await sleep(RETRY_MS, undefined, { signal })) {
         try {
@@ -51,7 +54,7 @@ export class RecordDecoder {
     });
   }
 
-  /** Resolves to a function that decodes one of these records. */
+  /** Loads the schemas of these records, and returns a function that decodes any one of them. */
   async load<Shown extends ShownRecord>(
     records: readonly Shown[],
   ): Promise<(record: Shown) => Shown> {

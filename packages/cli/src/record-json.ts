@@ -32,7 +32,7 @@ export interface ShownRecord {
 export const recordLine = (record: ShownRecord): string =>
   record.schemaIds ? jsonWithRaw(recordJson(record)) : JSON.stringify(recordJson(record));
 
-/** The result for a decoded record must be written with `jsonWithRaw`. */
+/** Converts a record for JSON output. Serialize the result with `jsonWithRaw`, as it may embed raw JSON text. */
 export function recordJson(record: ShownRecord): Readonly<Record<string, unknown>> {
   return {
     topic: record.topic,
@@ -63,7 +63,10 @@ export function bytesJson(
   return { [name]: buffer.toString('base64'), [`${name}Encoding`]: 'base64' };
 }
 
-/** Parses one line. Undefined: the line is blank. The parts in `toEncode` stay JSON, so their strings keep the quotes. */
+/**
+ * Parses a line of JSON into a record, or returns undefined for a blank line. A key or value listed
+ * in `toEncode` is returned as JSON text, so that it can then be encoded with a schema.
+ */
 export function parseRecordJson(
   line: Uint8Array,
   lineNumber: number,
@@ -107,7 +110,8 @@ function keepJson(fields: Record<string, unknown>, toEncode: readonly RecordPart
     if (toEncode.includes(part)) {
       if (fields[`${part}Encoding`])
         throw new TypeError(`${option} needs JSON, but the ${part} is base64`);
-      // A null with a schema id is an encoded null, and no tombstone.
+      // A null that comes with a schema id is not a tombstone, but a value for the schema to
+      // encode.
       if (typeof fields[part] === 'string' || (fields[part] === null && idField in fields))
         fields[part] = JSON.stringify(fields[part]);
       Reflect.deleteProperty(fields, idField);

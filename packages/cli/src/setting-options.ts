@@ -4,7 +4,7 @@ import { usageError } from './exit-codes.ts';
 
 export type Settings = Readonly<Record<string, string>>;
 
-/** `example` is shown if the value is not KEY=VALUE. */
+/** Returns a parser for `--config KEY=VALUE`. Its error for malformed input shows `example`. */
 export const settingParser =
   (example: string) =>
   (text: string, earlier: Settings): Settings => {
@@ -14,7 +14,7 @@ export const settingParser =
     return { ...earlier, [name]: kafkaValue(name, text.slice(at + 1)) };
   };
 
-/** Brokers follow Kafka's rules: durations and sizes are plain numbers, and `by_duration` takes ISO 8601. */
+/** Converts a setting's value to Kafka's format: `1h` to 3600000, or `by_duration:1h` to `by_duration:PT3600S`. */
 function kafkaValue(name: string, value: string): string {
   const [, age = ''] = /^by_duration:(\d.*)/.exec(value) ?? [];
   const ageMs = parseDuration(age);

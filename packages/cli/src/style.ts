@@ -34,7 +34,7 @@ export const escaped = (text: string, kept = ''): string =>
     .map((part) => printable(part, kept))
     .join(SEAL);
 
-/** What is written for `text`: its only control characters are our colours and line breaks. */
+/** Makes text safe to print: escapes all control characters except line breaks and the CLI's own colour codes. */
 export const rendered = (text: string): string => escaped(text, '\n').replaceAll(SEAL, '\u001b[');
 
 /** NO_COLOR (no-color.org) turns colours off, FORCE_COLOR (force-color.org) turns them on; 0 and false are off. */

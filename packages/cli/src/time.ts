@@ -1,7 +1,7 @@
 /** Formats timestamps for output. */
 import type { Output } from './output.ts';
 
-/** Producers can send any timestamp: one outside the range of dates is printed as a number. */
+/** Formats a timestamp in ISO 8601, or as a plain number if it is outside the range of `Date`. */
 export const isoTime = (timestamp: number): string =>
   Math.abs(timestamp) <= 8.64e15 ? new Date(timestamp).toISOString() : String(timestamp);
 

@@ -1,11 +1,11 @@
-/** Shows topics as text, for `topic`. */
+/** Formats the text output of the `relevo topic` commands. */
 import { listText } from '@relevo/base/list-text';
 import type { DescribedPartition, DescribedTopic } from '@relevo/client';
 import { table } from './output.ts';
 import type { Style } from './style.ts';
 import { bytesText, plural } from './units.ts';
 
-/** The settings with the source of each value, then the partitions. */
+/** Formats a topic for `topic describe`: a table of its settings, and a table of its partitions. */
 export function topicText(topic: DescribedTopic, style: Style): string {
   const partitions = table(
     ['partition', 'leader', 'epoch', 'replicas', 'in sync', 'eligible leaders', 'offline', ''],
@@ -26,7 +26,7 @@ export function topicText(topic: DescribedTopic, style: Style): string {
   return `${title}${timelineText(topic)}\n\n${settingsTable(topic, style)}\n\n${partitions}`;
 }
 
-/** Formats the offsets at which a topic's history has forked from earlier ones. Empty if it has never forked. */
+/** Formats the offsets at which a topic's log has diverged from its earlier contents, as after a restore. */
 function timelineText({ topicId, timeline: { id, ancestors } }: DescribedTopic): string {
   if (id === topicId && ancestors.length === 0) return '';
   const forks = ancestors.map(
@@ -41,7 +41,7 @@ function settingsTable({ config }: DescribedTopic, style: Style): string {
   const settings = config.map(({ name, value, isDefault, source, note }) => ({
     name,
     value: note === '' ? value : `${value} (no effect)`,
-    // Older brokers do not say the source.
+    // Older brokers do not report where a setting's value comes from, so infer it from `isDefault`.
     source: source === '' ? (isDefault ? 'default' : 'topic') : source,
   }));
   const from = (...sources: readonly string[]): typeof settings =>
@@ -86,11 +86,11 @@ export interface KeptRecords {
   readonly bytes: number;
   /** The first offset in the log. */
   readonly from: number;
-  /** The group that is furthest behind; undefined: the leader does not know yet. */
+  /** The consumer group with the most lag in this partition, or undefined if the broker has not determined it. */
   readonly group: string | undefined;
 }
 
-/** Says how much retention keeps for groups, if anything. `kept` must have the largest partition first. */
+/** Formats a note on expired records that are kept for lagging groups. `kept` must be sorted largest first. */
 export function keptText(kept: readonly KeptRecords[]): string {
   const [most] = kept;
   if (most === undefined) return '';

@@ -24,7 +24,7 @@ export const MESSAGE_BYTES_MAX: number = EARLIER_RPC_MESSAGE_BYTES_MAX - FORWARD
 export interface Endpoint extends HostPort {
   readonly nodeId: number;
   readonly rack: string | null;
-  /** The broker is down, or has lost the controller. */
+  /** Whether the broker is fenced, because it is down or cannot reach the controller. */
   readonly isFenced: boolean;
 }
 

@@ -20,7 +20,7 @@ const RATE_WINDOW_MS = 2_000;
 export interface Arriving {
   /** How many bytes of the connection's current request have arrived. */
   readonly arrivedBytes: number;
-  /** Whether the connection is a producer paused by back-pressure, which reserves no memory. */
+  /** Whether producer back-pressure has paused this connection. It gets no more memory while it is paused. */
   readonly isHeld: boolean;
   /** Called when memory may be free. The connection should call `Arrivals.take` again. */
   onRoom(): void;
@@ -62,7 +62,7 @@ export class Arrivals {
     return true;
   }
 
-  /** Marks a connection's request as fully received. Its memory stays reserved until `release`. */
+  /** Marks a connection's request as fully received. The request still counts towards the memory limit. */
   arrived(connection: Arriving): void {
     const taken = this.#taken.get(connection);
     if (taken === undefined || taken.hasArrived) return;
@@ -96,9 +96,9 @@ export class Arrivals {
       taken.seenBytes = arrivedBytes;
       taken.seenMs = nowMs;
     }
-    // Wake the connections that wait for memory, even if none was freed. The oldest unpaused
-    // request may exceed the memory limit, and that may be another request now if back-pressure has
-    // paused a producer.
+    // Wake the connections that wait for memory, even if none was freed. To guarantee progress, the
+    // unpaused connection with the oldest request may exceed the memory limit. If back-pressure has
+    // since paused that connection, a waiting one now takes its place.
     this.#wake();
   }
 

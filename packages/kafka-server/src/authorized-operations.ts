@@ -1,4 +1,4 @@
-/** What a client may do, as a set of bits: bit N stands for the operation with number N of Kafka's AclOperation. */
+/** Builds the `authorizedOperations` field of responses. Bit N is set if Kafka's AclOperation N is allowed. */
 import type { Action } from '@relevo/base/rights';
 import { actionNumber } from '@relevo/kafka-protocol/acl-bindings';
 import type { Caller } from '@relevo/services/core/caller';

@@ -93,7 +93,7 @@ export const loggerEntry = (level: DescribedBrokerSetting): ConfigEntry => ({
   configSource: BROKER_SOURCE.logger,
 });
 
-/** Turns a change of loggers into one of `log.level`. */
+/** Translates a change to Kafka's BROKER_LOGGER config resource into a change of Relevo's `log.level` setting. */
 export const levelChange =
   (changeOf: (present: PresentSettings) => WholeValues) =>
   (present: PresentSettings): WholeValues => {

@@ -132,7 +132,7 @@ export class ClientLogin {
     return { authBytes, sessionLifetimeMs: 0 };
   }
 
-  /** Call it when malformed bytes end the connection. Before a login, it records a failed login. */
+  /** Call this when a client sends a malformed request. If it has not logged in yet, this audits a failed login. */
   unreadable(caller: Caller, why: string): void {
     if (this.isStranger)
       this.#deps.logins.refused(

@@ -59,8 +59,8 @@ export class ClientThrottle {
   }
 
   /**
-   * Applies quotas to a starting request: charges a Produce, or caps the size of a fetch. Returns
-   * the request to pass to the handler.
+   * Applies quotas before a request is handled. A Produce's bytes count against the client's quota,
+   * and a fetch's `maxBytes` is lowered to fit the quota. Returns the possibly modified request.
    */
   started(caller: Caller, apiKey: number, request: unknown, bytes: number): unknown {
     if (apiKey === ProduceApi.key) this.#mute(this.#charge(caller, apiKey, bytes));

@@ -44,7 +44,7 @@ export const TYPE: Readonly<Record<DescribedSetting['type'] | 'password', number
   password: 9,
 };
 
-/** Maps a topic setting to the broker setting with its default, where that is not `log.NAME`. */
+/** The broker setting that gives each topic setting its default. Most unlisted ones just add the prefix `log.`. */
 const BROKER_NAMES: Readonly<Record<string, string>> = {
   'delete.retention.ms': 'log.cleaner.delete.retention.ms',
   'file.delete.delay.ms': 'log.segment.delete.delay.ms',

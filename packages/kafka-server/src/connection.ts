@@ -7,10 +7,10 @@
  *
  * Nothing is read from the connection while
  *
- *     one of its requests waits, or too many run          also for `ClientThrottle` or the `ThreadBudget`
- *     or the client does not read its responses           `FetchBudget`
- *     or there is no memory for its next request          `Arrivals`
- *     or producers have too many unanswered bytes here    `hold` … `release`
+ *     a request waits for earlier ones, a quota or CPU time, or too many requests are running,
+ *     or the client does not read its responses,
+ *     or there is no memory for its next request (see `Arrivals`),
+ *     or it is a producer, and the broker has too many produced bytes in flight (see `hold`).
  *
  * Requests that arrived before the client disconnected still run, because a producer with acks=0
  * does not wait for responses. Only long-polling requests, such as Fetch, are stopped.

@@ -52,9 +52,9 @@ export class Endpoints {
   }
 
   /**
-   * Returns the address to advertise for a broker that shares this broker's host, using the host
-   * name that the client connected to. Undefined for brokers on other hosts, or if the listener
-   * advertises the registered hosts.
+   * A listener can be set to advertise the host that the client has dialed, instead of the
+   * configured host. Returns that address for `broker`. Returns undefined if the listener is not
+   * set up that way, or if `broker` is on a different host than this broker.
    */
   #asReached(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
     const { brokerId, topics, usesDialedHost } = this.#deps;

@@ -8,7 +8,7 @@ import type { Logger } from '@relevo/base/ports';
  * react correctly.
  */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
-  // Clients look for the leader again, and send the request there.
+  // NOT_LEADER_OR_FOLLOWER makes clients refresh their metadata, and retry at the new leader.
   NEW_LEADER_ELECTED: 'NOT_LEADER_OR_FOLLOWER',
   SHUTTING_DOWN: 'NOT_LEADER_OR_FOLLOWER',
   // DISK_FULL and THROTTLED are sent as errors that Kafka clients retry.

@@ -25,8 +25,8 @@ export interface GroupRequestContext {
 }
 
 /**
- * Defines a Kafka API that maps to a single call of the group coordinator. Its functions have no
- * side effects, except `observe`.
+ * Defines a Kafka API that is served by a single call to the group coordinator: how to convert the
+ * request to that call, and its result to the response. The conversions have no side effects.
  */
 export interface GroupApi<Kind extends ClientCall, Request, Response> extends ApiMessages<
   Request,
@@ -64,7 +64,7 @@ export function groupApi<Kind extends ClientCall, Request, Response>(
       const { version, caller } = call;
       const topics = groupService.catalog;
       const context = { version, caller: clientOf(caller), topics, newMemberId };
-      // Drop the call on a disconnect: members of classic groups may wait minutes for each other.
+      // Stop waiting for the coordinator if the client disconnects: a JoinGroup can take minutes.
       const onStart = (forget: () => void): void => call.onGone(forget);
       const asked = groupsFor(deps, call).callHere(caller, kind, callOf(request, context), {
         onStart,

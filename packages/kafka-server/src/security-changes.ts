@@ -29,9 +29,7 @@ export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<R
     state: Parameters<Decide>[0],
     request: Request,
   ) => ReturnType<Decide>;
-  /**
-   * For requests that delete by filter, returns the filter's principal, or null if it matches any.
-   */
+  /** Returns the principal that a deletion filter, as in DeleteAcls, selects. Null means all principals. */
   readonly principalOf?: (entry: Entry) => string | null;
   readonly responseOf: (outcomes: readonly Outcome<Entry>[]) => Response;
 }

@@ -1,10 +1,11 @@
 /**
- * The workaround `sequence_gap`. A broker that becomes the leader between two batches refuses the
- * first, and finds a gap before the second. librdkafka would then start a new epoch, and write again
- * what the old leader has replicated but not acknowledged. So it is only told to retry.
+ * Keeps librdkafka from writing duplicates after a leader change. A broker that becomes leader
+ * between two pipelined batches refuses the first, so the second gets OUT_OF_ORDER_SEQUENCE_NUMBER.
+ * librdkafka would then bump its epoch, and resend batches that the old leader has replicated but
+ * not acknowledged. So that error is replaced with a retriable one.
  *
- * A transactional producer is told of the gap. It aborts, so nothing is doubled. And after a batch
- * that was refused for good, only this error makes it ask for the new epoch that closes the gap.
+ * A transactional producer gets the original error. It aborts, which leaves no duplicates. It also
+ * needs that error to bump its epoch after a batch was permanently refused.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
@@ -40,7 +41,7 @@ export function retryingSequenceGaps(
   const wrap = (api: KafkaApi): KafkaApi => ({
     ...api,
     serve: (request, call, respond) => {
-      // The casts are safe, because only Produce is wrapped.
+      // The casts are safe, because `wrap` is applied only to the Produce API.
       const { transactionalId } = request as ProduceRequest;
       if (call.client.isLibrdkafka !== true || transactionalId)
         return api.serve(request, call, respond);

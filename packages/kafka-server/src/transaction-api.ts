@@ -15,8 +15,8 @@ import { retriedCode } from './retried-codes.ts';
 export type TransactionApiDeps = EntriesDeps & TransactionServices;
 
 /**
- * Whether a call may be forwarded to another broker's transaction coordinator (`any`). Clients of
- * `kafka.proxy` need that; other clients look up the right coordinator themselves.
+ * Returns `here` if this broker must be the transaction coordinator itself, or `any` if it may
+ * forward the request. Only clients of `kafka.proxy`, which can reach just one broker, get `any`.
  */
 export const reachOf = ({ client }: KafkaCall): Reach =>
   client.onlyBroker === undefined ? 'here' : 'any';

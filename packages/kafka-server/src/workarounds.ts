@@ -1,8 +1,7 @@
 /**
- * Workarounds for particular Kafka clients. This module decides when each applies, and counts its
- * uses. If one is implemented elsewhere, its entry names the file. A client version without
- * "before" or "from" is the one that was tested. `upstream` is a GitHub issue or pull request, if
- * one is known.
+ * Workarounds for bugs in particular Kafka clients. This module decides when each applies, and
+ * counts its uses. Each entry describes the client's bug. `clients` gives the affected versions, or
+ * the one version that was tested, and `upstream` the GitHub issue or pull request, if known.
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Clock, Counter, Metrics } from '@relevo/base/ports';
@@ -17,7 +16,7 @@ import type { KafkaCall } from './api.ts';
 import { errorNumber } from './error-numbers.ts';
 
 export const WORKAROUNDS = {
-  /** `send_offsets_to_transaction` waits for a dead coordinator until any connection closes. */
+  /** If the group coordinator has died, `send_offsets_to_transaction` hangs until some broker disconnects. */
   stalled_producer: { clients: 'librdkafka from 2.10', upstream: 'confluentinc/librdkafka#5511' },
   /** After NOT_COORDINATOR from OffsetFetch, the consumer never reads those partitions. */
   offset_fetch_anywhere: { clients: 'librdkafka 2.16', upstream: 'confluentinc/librdkafka#5586' },
@@ -26,7 +25,7 @@ export const WORKAROUNDS = {
    * so the broker ends that Fetch early. See `connection.ts`.
    */
   interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
-  /** After a sequence gap, the producer renumbers even written batches. See `sequence-gaps.ts`. */
+  /** After OUT_OF_ORDER_SEQUENCE_NUMBER, the producer can write duplicates. See `sequence-gaps.ts`. */
   sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
   /**
    * If the follower that a consumer reads from becomes the leader, the consumer may switch to the
@@ -40,17 +39,18 @@ export const WORKAROUNDS = {
   /** A consumer without a rack sends "" in place of null. See `classic-members.ts`. */
   empty_rack: { clients: 'librdkafka 2.16', upstream: undefined },
   /**
-   * While a batch waits for a silent leader, the producer sends any number of later ones to the new
-   * leader. Its retry is then older than the five batches that a log remembers.
+   * While one batch is stuck at an unresponsive old leader, the producer sends many later batches
+   * to the new leader. When it retries the stuck batch, that batch is no longer among the last five
+   * that the broker remembers for deduplication.
    */
   overtaken_retry: { clients: 'Java 4.3', upstream: undefined },
   /** The consumer fails if OffsetFetch answers COORDINATOR_NOT_AVAILABLE. */
   offset_fetch_error: { clients: 'Java before 3.9', upstream: 'apache/kafka#16826' },
   /** The client fails if a feature's lowest level is 0. */
   feature_level: { clients: 'Java before 3.9', upstream: 'apache/kafka#16421' },
-  /** The reader panics or starts over at batches without records. See `empty-batches.ts`. */
+  /** kafka-go's consumer panics or starts over if it fetches an empty batch. See `empty-batches.ts`. */
   empty_batches: { clients: 'kafka-go 0.4.51', upstream: 'segmentio/kafka-go#874' },
-  /** A subscription claims version 1, but has the fields of 0. See `consumer-protocol.ts`. */
+  /** The client marks its JoinGroup subscription as version 1, but encodes version 0. See `consumer-protocol.ts`. */
   short_subscription: {
     clients: 'kafka-go 0.4.51, @platformatic/kafka 1.35',
     upstream: 'segmentio/kafka-go#1156',
@@ -78,20 +78,20 @@ export const PRODUCE_ANNOUNCED_FROM = 0;
 const LIBRDKAFKA = /rdkafka|^confluent-kafka/;
 /** KafkaJS sends this version of ApiVersions on its first connection, and none on the others. */
 const KAFKAJS_API_VERSIONS = 2;
-/** How many client ids are remembered from logins, and how many characters of each. */
+/** Limits for the cache of recently authenticated client ids: its entries, and the characters kept of each id. */
 const [LOGINS_MAX, CLIENT_ID_CHARS] = [5_000, 100];
 /**
  * How long a producer may be silent after AddOffsetsToTxn before it counts as stalled. librdkafka
  * looks for another coordinator only after it has waited for a second.
  */
 const SILENCE_MS = 2_000;
-/** librdkafka forgets a coordinator that it has not used for so long. */
+/** How long librdkafka keeps an unused coordinator in its cache. */
 const COORDINATOR_CACHE_MS = 15 * 60_000;
 
 export class Workarounds {
   readonly #clock: Clock;
   readonly #counters = new Map<string, Counter>();
-  /** Whether the admin or an ordinary user has logged in with a client id, oldest first. See `loginKeys`. */
+  /** For each recently authenticated client id, whether it logged in as the admin or as an ordinary user. */
   readonly #logins = new Map<string, 'admin' | 'user'>();
   /**
    * When any broker was last fenced. It begins as this broker's start time, because a broker may
@@ -123,8 +123,8 @@ export class Workarounds {
   }
 
   /**
-   * The lowest feature level to announce: 1 for ApiVersions version 3, and otherwise 0. Features
-   * exist from version 3 on, but level 0 is allowed only from version 4 on.
+   * Returns the `minVersion` to report for supported features in ApiVersions. It is normally 0, but
+   * 1 in ApiVersions v3, because Java clients before 3.9 fail on 0.
    */
   featureLevelMin({ version }: KafkaCall): number {
     if (version !== 3) return 0;
@@ -159,8 +159,9 @@ export class Workarounds {
   }
 
   /**
-   * Decides which empty batches a Fetch response omits. The last empty batch is kept only above
-   * Fetch version 10, because kafka-go, which uses at most version 10, cannot read any empty batch.
+   * Fetch responses omit batches without records, except a final one, which lets the consumer
+   * advance. Up to Fetch v10 that one is omitted too: kafka-go uses those versions, and fails on
+   * empty batches.
    */
   skippedEmpty({ version }: KafkaCall): SkippedEmpty {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
@@ -179,7 +180,7 @@ export class Workarounds {
     return !mayBeAdmin || (this.#logins.get(onHost) ?? this.#logins.get(anywhere)) === 'user';
   }
 
-  /** Notes who has logged in, for `needsEarlyDisconnect`. */
+  /** Remembers whether a KafkaJS client has logged in as the admin, to predict the user of its next connection. */
   observeLogin({ client, caller }: KafkaCall): void {
     const principal = client.login?.principal;
     if (principal?.kind !== 'user' || !mayBeKafkaJs(client)) return;
@@ -217,9 +218,9 @@ export class Workarounds {
   }
 
   /**
-   * Closes the connection of a librdkafka producer that stays silent after AddOffsetsToTxn. The
-   * producer reconnects, and its transaction stays open. librdkafka is recognized by using version
-   * 0 and giving any software name; aiokafka also uses version 0, but gives no name.
+   * A librdkafka producer can hang after AddOffsetsToTxn until one of its connections closes. So
+   * this disconnects such a producer if it stays silent; its transaction stays open. librdkafka is
+   * recognized by using version 0 of that API and, unlike aiokafka, reporting a software name.
    */
   wakeIfStalled({ client, version }: KafkaCall): void {
     if (version > 0 || client.hasSoftwareName !== true || client.onlyBroker !== undefined) return;
@@ -235,7 +236,7 @@ const mayBeKafkaJs = ({
   apiVersionsVersion = KAFKAJS_API_VERSIONS,
 }: KafkaCall['client']): boolean => apiVersionsVersion === KAFKAJS_API_VERSIONS;
 
-/** The keys under which a login is remembered. `anywhere` also matches the same client id on hosts not seen yet. */
+/** Returns two cache keys for a client's login: its client id with its host, and its client id alone. */
 function loginKeys({ clientId, host }: KafkaCall['caller']): { onHost: string; anywhere: string } {
   const id = clientId.slice(0, CLIENT_ID_CHARS);
   return { onHost: JSON.stringify([id, host]), anywhere: JSON.stringify([id]) };

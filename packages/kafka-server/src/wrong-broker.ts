@@ -13,7 +13,7 @@ import type { KafkaApi, KafkaClient } from './api.ts';
 import { eachError } from './door-metrics.ts';
 import { errorNumber } from './error-numbers.ts';
 
-/** A connection is closed after this many consecutive "wrong broker" responses that span `REDIRECTED_MS_MAX`. */
+/** A connection is closed after this many "wrong broker" responses in a row, over at least `REDIRECTED_MS_MAX`. */
 const REDIRECTS_MAX = 4;
 const REDIRECTED_MS_MAX = 2_000;
 /** After a pause of this length between requests, the count of "wrong broker" responses starts again. */
@@ -89,7 +89,8 @@ function isRedirect(key: number, response: unknown, brokerId: number): boolean {
     );
   }
   if (key === FetchApi.key) {
-    // One redirected partition is enough, because this broker may serve the others as a follower.
+    // A Fetch counts as sent to the wrong broker if any partition points to another broker. The
+    // other partitions may succeed only because this broker happens to be their follower.
     return (response as FetchResponse).responses.some(({ partitions }) =>
       partitions.some(
         (one) => isOther(one.currentLeader.leaderId) || isOther(one.preferredReadReplica),

@@ -1,4 +1,4 @@
-/** The steps of a drill: restore a point, then read each partition from its start to its end. */
+/** A drill tests a backup: it restores the backup to a temporary broker, and reads every partition in full. */
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { RestoredPointTopic, RestorePoint } from '@relevo/client';
@@ -18,7 +18,7 @@ export interface DrillReport {
 }
 
 interface DrilledTopic extends Pick<RestoredPointTopic, 'topic' | 'partitions' | 'isInternal'> {
-  /** Includes the records of aborted transactions. */
+  /** The number of records read from the restored topic, including those of aborted transactions. */
   records: number;
   bytes: number;
 }
@@ -30,7 +30,7 @@ const RETRY_MS = 100;
 /** Matches the warnings that a restore gives only because the drill has a single broker. */
 const OF_ONE_BROKER = /fewer replicas|rack\(s\)/;
 
-/** Restores a point and reads all of it. Rejects at the first partition that cannot be loaded or read. */
+/** Restores a backup and reads all its records. Rejects at the first partition that cannot be loaded or read. */
 export async function runDrill(
   broker: ScratchBroker,
   id: string,
@@ -45,8 +45,8 @@ export async function runDrill(
   } = await admin.backups.restoreCluster(id, {
     signal,
     onProgress: ({ partitions, restoringPartitions, problems }) => {
-      // Fail on a full disk or any reported problem. The broker itself would retry the restore
-      // forever.
+      // Give up if the disk is full or the restore reports a problem. Otherwise this command would
+      // hang, because the broker retries a failing restore forever.
       if (node.unready('disk') === undefined && node.unready() !== undefined)
         throw new CommandError(`${node.unready()}; set TMPDIR to a larger disk`, EXIT.unavailable);
       const [problem] = [...problems, ...node.warnings()];
@@ -99,7 +99,7 @@ async function* readPartition(
   }
   const { logStartOffset, logEndOffset } = led;
   for (let offset = logStartOffset, attempts = 0; offset < logEndOffset;) {
-    // Reads from memory would otherwise starve the broker's heartbeats, and Ctrl-C.
+    // Yield to the event loop, so that the broker's heartbeats and the Ctrl-C handler can run.
     await setImmediate(undefined, { signal });
     const read = await partitions.read(address, { ...READ, offset });
     if (read.kind === 'refused' && read.isOfStore) throw new CommandError(read.message);
@@ -114,7 +114,7 @@ async function* readPartition(
     let records = 0;
     for (const { at } of batchesOf(read.batches)) {
       const { isControl, recordCount, nextOffset } = readBatchHeader(read.batches, at);
-      // The first batch may begin with deleted records.
+      // Count only records from `offset` on: the log start offset may be inside the first batch.
       if (!isControl) records += Math.min(recordCount, nextOffset - offset);
       offset = nextOffset;
     }

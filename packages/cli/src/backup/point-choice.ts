@@ -6,7 +6,7 @@ import { CommandError, usageError } from '../exit-codes.ts';
 import type { Output } from '../output.ts';
 import { isoTime, noteMoment } from '../time.ts';
 
-/** Returns an id or `latest` as it is, and a time or an age in ms since 1970. */
+/** Parses the user's choice of a backup. Returns a backup id, `latest`, or a Unix timestamp in ms. */
 export function parsePoint(out: Output, text: string): string | number {
   if (/^(?:latest|\d{8}-\d{6}-\w+)$/.test(text)) return text;
   const ageMs = parseDuration(text);

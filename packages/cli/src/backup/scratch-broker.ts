@@ -1,7 +1,7 @@
 /**
- * The throw-away broker of a drill. It runs in this process, so it cannot outlive the command.
- * Other users of the machine can read neither its directory nor, without its random password, its
- * port.
+ * The temporary broker on which `backup drill` tests a restore. It runs in this process, so it
+ * cannot outlive the command. A private data directory and a random password keep other users of
+ * the machine away from the restored data.
  */
 import { randomUUID } from 'node:crypto';
 import { once, setMaxListeners } from 'node:events';
@@ -28,7 +28,7 @@ import { makeSecretFile } from '../local-cluster/secret-file.ts';
 import type { Settings } from '../setting-options.ts';
 import { overlayStore } from './overlay-store.ts';
 
-/** Where the `archive.*` settings come from, as for a broker. */
+/** The config file, environment and flags from which the object store's settings (`archive.*`) are read. */
 export interface StoreSources {
   readonly file: string | undefined;
   readonly environment: Host['env'];
@@ -38,7 +38,7 @@ export interface StoreSources {
 export interface ScratchBroker extends Pick<BrokerParts, 'partitions'> {
   readonly node: Node;
   readonly admin: Admin;
-  /** Aborted by Ctrl-C, and when the broker or the store fails. */
+  /** Aborted by Ctrl-C, or when the temporary broker or the object store fails. */
   readonly signal: AbortSignal;
 }
 
@@ -60,7 +60,7 @@ const IDLE = {
   'remote.log.manager.fetch.max.bytes.per.second': String(Number.MAX_SAFE_INTEGER),
 } satisfies Partial<Record<keyof NodeConfig, string>>;
 
-/** Runs `use` with an empty broker that can read the store, but not change it. */
+/** Runs `use` with an empty temporary broker that has read-only access to the backups in the object store. */
 export async function withScratchBroker<Result>(
   sources: StoreSources,
   stop: AbortSignal,
@@ -72,7 +72,8 @@ export async function withScratchBroker<Result>(
   setMaxListeners(Infinity, signal);
   const directory = mkdtempSync(resolve(tmpdir(), 'relevo-drill-'));
   const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
-  // A second Ctrl-C, or a crash, skips `finally`.
+  // Also remove the directory on exit, because a crash or a second Ctrl-C skips the `finally`
+  // below.
   process.once('exit', remove);
   let node: Node | undefined;
   let relevo: Relevo | undefined;
@@ -87,7 +88,7 @@ export async function withScratchBroker<Result>(
       config,
       { ...deps, adminPassword: password },
       {
-        // Only the drill's admin has access, whatever users and ACLs the restore brings back.
+        // Allow only this temporary broker's admin, and ignore the ACLs restored from the backup.
         authorizer: {
           allows: ({ principal }) => principal.kind === 'user' && principal.isAdmin === true,
         },

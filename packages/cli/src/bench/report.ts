@@ -24,7 +24,7 @@ export class Meter {
     this.#startMs = performance.now();
   }
 
-  /** Sets the final totals, if the running count may have missed some. */
+  /** Replaces the record and byte counts with the benchmark's final totals. */
   settle(records: number, bytes: number): void {
     this.records = records;
     this.bytes = bytes;

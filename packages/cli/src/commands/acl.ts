@@ -23,7 +23,7 @@ import { rulesTable } from '../security/rules-table.ts';
 import { plural } from '../units.ts';
 
 const WHO = "a user, role:NAME, or '*' for everybody";
-/** Keeps a suggested command within the limits of a shell. */
+/** The most permissions in one suggested `relevo acl` command, so that it is not too long for a shell. */
 const RIGHTS_PER_COMMAND = 50;
 
 export function aclCommand(host: Host): Command {
@@ -148,8 +148,8 @@ async function why(
   const { user, mode, rights } = await security.why(question);
   const missing = rights.filter(({ allowed }) => !allowed);
   const allowed = missing.length === 0;
-  // Suggest revoking the deny ACLs, and granting all missing rights: a denied right may also lack
-  // an allow ACL.
+  // Suggest commands that remove each deny ACL and then grant each missing permission. Removing a
+  // deny ACL alone may not be enough, because the user also needs an allow ACL.
   const commands = [
     ...new Set(
       missing.flatMap(({ rule }) =>
@@ -197,7 +197,7 @@ const SKIPPED: Readonly<Record<Suggestions['skipped'][number]['reason'], string>
   name: 'no command can name exactly this',
 };
 
-/** The SDK's default prefixes of generated transactional ids, each with the option that changes it. */
+/** Pairs of a prefix that the SDK gives transactional ids by default, and the SDK option that overrides it. */
 const SHARED_PREFIXES = [
   ['processor:', 'transactionalIdPrefix'],
   ['relevo-', 'clientId'],

@@ -53,7 +53,7 @@ async function drill(
     environment: env,
     flags: set,
   };
-  // The other backup commands must not load the server.
+  // Import lazily, so that the other `backup` subcommands do not load the broker's code.
   const { withScratchBroker } = await import('../backup/scratch-broker.ts');
   const report = await withScratchBroker(sources, signal, async (broker) => {
     const list = (): Promise<ListedPoints> => broker.admin.backups.list({ signal: broker.signal });
@@ -75,7 +75,7 @@ async function drill(
   out.result(report, (shown) => reportText(shown, out.style));
 }
 
-/** Returns the point's id. Errors name the choices, because `backup list` needs a cluster. */
+/** Returns the id of the backup to test. If there is no clear match, the error lists each cluster's latest. */
 function choose(
   { points, problems }: ListedPoints,
   wanted: string | number,
@@ -94,8 +94,8 @@ function choose(
       typeof wanted === 'number' ? timeMs <= wanted : ['latest', id].includes(wanted),
     );
   const last = matching.at(-1);
-  // Unless the id matched, fail if any restore point could not be read: it may be the one that the
-  // user wants.
+  // An unreadable backup may be the one that the user wants. So fail if there is any, unless the
+  // wanted backup was found by its exact id.
   if (last?.id !== wanted && problems.length > 0)
     throw refusal(`${problems[0]}, or choose another point by its id`);
   if (last === undefined)

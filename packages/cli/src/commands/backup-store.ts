@@ -1,4 +1,4 @@
-/** The `relevo backup` commands that manage the folders which other clusters have in the same object store. */
+/** Clusters that share an object store each have a folder in it. These commands manage other clusters' folders. */
 import type { Command } from 'commander';
 import { foldersText, releaseText } from '../backup/backup-view.ts';
 import { action, type CommandContext, type Host } from '../context.ts';

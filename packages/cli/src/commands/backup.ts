@@ -118,7 +118,10 @@ async function verify({ connect, out }: CommandContext, given: string): Promise<
   return intact ? EXIT.ok : EXIT.failed;
 }
 
-/** Gives an unreachable store or cluster its own exit code, so that scripts can tell it from damage. */
+/**
+ * Reports that a backup could not be checked, because the object store or the cluster is
+ * unreachable. This has its own exit code, so that scripts can tell it from a corrupt backup.
+ */
 function reportUnchecked(out: Output, error: unknown): ExitCode {
   if (!UNANSWERED.has(explain(error).code)) throw error;
   printError(out, error);
@@ -207,8 +210,8 @@ async function reset(
   const { backups } = (await connect()).admin;
   const { points, store } = await backups.status();
   const losses = await backups.planReset().catch((error: unknown): readonly RemoteOnlyRecords[] => {
-    // Older brokers cannot list what the reset would lose. Going on is safe: they refuse a reset
-    // that loses records.
+    // Older brokers cannot list the records that `backup reset` would lose. It is safe to assume
+    // none, because without --accept-loss they refuse a reset that would lose any.
     if (explain(error).code === 'UNSUPPORTED_VERSION' && store && !acceptLoss) return [];
     throw error;
   });

@@ -121,7 +121,7 @@ interface ProduceOptions extends TargetOptions {
   readonly batchBytes: number;
 }
 
-/** The note after a run without --rate. Without it, the latencies would look like those of a slow cluster. */
+/** Printed after a benchmark without --rate, so that its high latencies are not blamed on the cluster. */
 const QUEUEING =
   'latency at full load is mostly queueing: records wait in the client until the cluster takes them; ' +
   'for the latency of your load, set --rate, or use "relevo bench end-to-end"';

@@ -204,8 +204,8 @@ async function cancel(
 ): Promise<void> {
   const { admin } = await context.connect();
   await checkPartitions(admin, topic, numbers);
-  // By default, cancel for all partitions, even those not moving yet: a request to move them may be
-  // in flight.
+  // If the user named no partitions, cancel reassignments for all partitions of the topic. Include
+  // those that are not moving yet, because a request to reassign them may be in flight.
   const wanted =
     numbers.length > 0 ? new Set(numbers) : (await admin.describeTopic(topic)).partitions.keys();
   const partitions = [...wanted].sort((a, b) => a - b).map((partition) => ({ topic, partition }));

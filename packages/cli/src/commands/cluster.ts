@@ -114,7 +114,7 @@ async function askStatus(context: CommandContext, admin: Admin): Promise<Status>
   return { cluster, nodes, activity };
 }
 
-/** The cluster with the versions of its brokers and of this program, its moves, and what is wrong. */
+/** Builds the output of `cluster status --json`. */
 const clusterJson = ({ cluster, nodes, activity }: Status): object => ({
   ...cluster,
   brokers: cluster.brokers.map((broker) => ({

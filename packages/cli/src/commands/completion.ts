@@ -64,7 +64,7 @@ const linesOf = (found: Suggestions): string =>
   found === 'files'
     ? ':files\n'
     : found
-        // Names with control characters are skipped, because escaping would change them.
+        // Skip names with control characters: they are unsafe to print, and wrong if escaped.
         .filter(({ value }) => printable(value) === value)
         .map(({ value, description }) => `${value}\t${description}\n`)
         .join('');
@@ -91,7 +91,7 @@ async function fromCluster(
       await relevo.close();
     }
   } catch {
-    // An error message would end up in the middle of the line that is being typed.
+    // Ignore the error. Printing it would garble the command line that the user is typing.
     return [];
   }
 }

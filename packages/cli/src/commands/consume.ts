@@ -176,7 +176,7 @@ async function writeNewest(
   await writer.writeAll(newest.texts(), (text) => text);
 }
 
-/** The records of the ranges, those of each partition in order. */
+/** Yields the records in the given offset ranges. Each partition's records come in offset order. */
 async function* readRanges(
   context: CommandContext,
   relevo: Relevo,
@@ -228,7 +228,7 @@ async function follow(
   await writeAll(batches(context, consumer), writer);
 }
 
-/** Consumes in a group. A record is committed once it is written to stdout, even if nobody has read it there. */
+/** Consumes as a member of a consumer group. Offsets are committed once the records are written to stdout. */
 async function share(
   context: CommandContext,
   relevo: Relevo,
@@ -237,7 +237,7 @@ async function share(
   group: string,
 ): Promise<void> {
   if (writer.done) return;
-  // A group can wait for a topic that does not exist yet, but the name is more likely to be wrong.
+  // Fail now if the topic does not exist. The consumer would wait forever for a mistyped name.
   await relevo.admin.describeTopic(topic);
   const consumer = relevo.consumer({
     group,

@@ -1,4 +1,4 @@
-/** `relevo group`: shows who reads what, and changes where groups continue. */
+/** `relevo group`: shows consumer groups with their members and lag, and resets their offsets. */
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { Command } from 'commander';

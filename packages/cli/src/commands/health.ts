@@ -138,7 +138,7 @@ function whyNot(
   return `gave no usable answer: ${message}; is it the HTTP listener of a broker (--http)?`;
 }
 
-/** The reason from the probe's JSON, or the raw text. */
+/** Extracts `reason` from the JSON response to a failed health check. Any other response is quoted as text. */
 function reasonOf(text: string): string {
   try {
     const { reason } = JSON.parse(text) as { readonly reason?: unknown };

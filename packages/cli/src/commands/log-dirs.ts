@@ -20,7 +20,7 @@ interface Replica {
 interface PartitionSizes {
   readonly topic: string;
   readonly partition: number;
-  /** The sum over all replicas. */
+  /** The total size of all replicas of this partition. */
   readonly sizeBytes: number;
   readonly replicas: readonly Replica[];
 }

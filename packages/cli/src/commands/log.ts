@@ -112,7 +112,7 @@ export function logCommand(host: Host): Command {
 
 // ------------------------------------------------------------------------------------ accept-loss
 
-/** Runs `log accept-loss` for logs named like orders-0. If one of them is not offline, none is changed. */
+/** Runs `log accept-loss`, which makes offline logs usable again. It changes nothing unless all are offline. */
 async function accept(
   context: CommandContext,
   directory: string,
@@ -145,7 +145,7 @@ async function accept(
   return EXIT.ok;
 }
 
-/** What the next start does to a log whose loss was accepted. */
+/** Tells the user, after `log accept-loss`, what the broker will do with the log when it next starts. */
 function nextStartText({ brokenAt, records }: Pick<LogReport, 'brokenAt' | 'records'>): string {
   if (brokenAt !== undefined) {
     return `At its next start, the broker deletes ALL records from offset ${brokenAt} on: the log is damaged there`;
@@ -158,7 +158,10 @@ function nextStartText({ brokenAt, records }: Pick<LogReport, 'brokenAt' | 'reco
 // ---------------------------------------------------------------------------------------- finding
 
 interface FoundLog {
-  /** The log's directory. Read it through `disk`, which also shows logs that so far exist only in the journal. */
+  /**
+   * The log's directory. Read it through `disk`: a new log may have no real directory yet, because
+   * its records are still only in the broker's shared write-ahead journal.
+   */
   readonly path: string;
   readonly disk: Disk;
   readonly lacksEntries: boolean;
@@ -212,7 +215,10 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
   );
 }
 
-/** Maps `DATA/TOPIC-N` to the partition's real directory, which has another name if, say, topics differ in case. */
+/**
+ * Resolves a path such as `data/orders-0` to the partition's actual directory. That directory can
+ * have another name, for example if the topics `orders` and `Orders` both exist.
+ */
 function directoryMeant(disk: Disk, path: string): string {
   const [root, log] = [dirname(path), parsePartitionName(basename(path))];
   if (log === undefined || !disk.exists(join(root, META_PROPERTIES_FILE))) return path;
@@ -220,7 +226,10 @@ function directoryMeant(disk: Disk, path: string): string {
   return join(root, new DirectoryNames(journalBacked, root).of(log));
 }
 
-/** If `path` is a log, returns a view of the disk that adds the records in its data directory's journal. */
+/**
+ * If `path` is a partition's directory, returns a view of the disk in which logs also contain the
+ * records that are still only in the broker's shared write-ahead journal.
+ */
 function viewAround(disk: Disk, path: string): JournalView {
   const isLog = isPartitionDirectory(basename(path)) && disk.exists(dirname(path));
   return isLog ? withJournal(disk, dirname(path)) : { disk, damaged: new Set() };
@@ -252,7 +261,10 @@ async function verify(context: CommandContext, directory: string): Promise<ExitC
   return damages === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** Adds the problems that a broker's start would find. The returned `findings` concern no single log. */
+/**
+ * Simulates a broker start, and adds the problems found to the reports of the affected logs.
+ * Problems that belong to no particular log are returned as `findings`.
+ */
 async function withStartFindings(
   checked: readonly LogReport[],
   roots: readonly string[],
@@ -295,7 +307,7 @@ const reportOn = ({ path, disk, lacksEntries }: FoundLog): LogReport =>
     { disk, crc32c },
   );
 
-/** A running broker writes while we read: a half-written batch would look like damage. */
+/** Warns if a broker may be running on these logs, because a batch that it is still writing looks corrupt. */
 function warnOfBroker({ out }: CommandContext, logs: readonly FoundLog[]): void {
   const locked = logs
     .map(({ path }) => join(dirname(path), '.lock'))
@@ -450,7 +462,7 @@ interface BadEnd {
   readonly message: string;
 }
 
-/** The batches of a log starting with the one that contains `from`, and where a segment ends too early. */
+/** Yields a log's batches from the offset `from` on, and a `BadEnd` for each segment with an unreadable tail. */
 function* batchesOf(disk: Disk, path: string, from: number): Generator<StoredBatch | BadEnd> {
   const bases = segmentBases(disk, path);
   const first = Math.max(

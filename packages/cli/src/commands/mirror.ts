@@ -1,4 +1,4 @@
-/** `relevo mirror`: copies topics from Kafka or Relevo, and takes them over. */
+/** `relevo mirror`: replicates topics from another Kafka or Relevo cluster, and fails over to the copies. */
 import { Command } from 'commander';
 import { printableCopy } from '@relevo/base/printable';
 import type { MirrorStatus } from '@relevo/client';
@@ -167,7 +167,7 @@ async function status(context: CommandContext, name: string, options: Options): 
     out.result(found, (shown) => view.statusText(shown, out.style));
     return view.problemsOf(found).length > 0 ? EXIT.failed : EXIT.ok;
   }
-  // This first call lets a wrong name or a missing right end the command. `watch` ignores errors.
+  // Fail now if the mirror is unknown or access is denied. `watch` below would retry forever.
   await mirrors.status(name);
   await watch(context, out.terminal || out.json ? 1000 : LINE_EVERY_MS, async () => {
     const now = await mirrors.status(name, { signal: context.signal });

@@ -185,7 +185,7 @@ async function produce(
       receipts?.print(delivery);
     },
   });
-  // The progress line would overwrite what a person types, or the receipts.
+  // Hide the progress line if the terminal also shows typed input or the output of --receipts.
   const isTyped = input === context.host.stdin && context.host.stdin.isTTY === true;
   const showsProgress = !isTyped && !(receipts && context.host.stdout.isTTY === true);
   const progress = new Progress(PROGRESS_EVERY_MS, (ms) => {
@@ -204,7 +204,7 @@ async function produce(
     warn(record);
     return record === undefined || enqueue(producer, record, splitter);
   };
-  // Closing the producer also ends the waits for its buffer and its acknowledgements.
+  // Soon after Ctrl-C, force the producer to close, so that pending sends cannot block the exit.
   let closing: NodeJS.Timeout | undefined;
   const closeSoon = (): void => {
     closing = setTimeout(() => void producer.close({ timeoutMs: 0 }), STOPPED_WAIT_MS);
@@ -236,7 +236,7 @@ async function produce(
 type InputRecord = Parameters<Producer['enqueue']>[0];
 type RecordParser = (line: Uint8Array, lineNumber: number) => InputRecord | undefined;
 
-/** Adds --deliver-at to the records. */
+/** Wraps a record parser, so that each record gets the delivery time given with --deliver-at. */
 function delayed(out: Output, parse: RecordParser, when: string | undefined): RecordParser {
   if (when === undefined) return parse;
   const timeOf = parseDeliverAt(when, Date.now());
@@ -248,7 +248,7 @@ function delayed(out: Output, parse: RecordParser, when: string | undefined): Re
   };
 }
 
-/** Makes records of lines, as the options say. Undefined: the line has no record. */
+/** Returns a function that parses an input line into a record. It gives undefined for a skipped blank line. */
 function recordParser(topic: string, options: ProduceOptions, encoders: Encoders): RecordParser {
   const { partition, header: added } = options;
   const separator = separatorOf(options.keySeparator);
@@ -470,7 +470,7 @@ class Tally {
   records = 0;
   failures = 0;
   error: Error | undefined;
-  /** Bytes read and sent. */
+  /** The total size of the input lines that were read so far. */
   bytes = 0;
   readonly #onFailure: () => void;
   readonly #partitions = new Map<number, { first: number; last: number; records: number }>();
@@ -498,7 +498,7 @@ class Tally {
     }
   }
 
-  /** Offsets and counts by partition. Records of other producers may lie between first and last. */
+  /** Lists, for each partition, the number of records that this command wrote and their first and last offset. */
   partitions(): readonly object[] {
     return [...this.#partitions]
       .toSorted(([a], [b]) => a - b)

@@ -1,4 +1,4 @@
-/** `relevo profile`: named sets of an address and options. */
+/** `relevo profile`: manages profiles, which save a cluster's address and CLI options under a name. */
 import { resolve } from 'node:path';
 import { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
@@ -26,7 +26,7 @@ import {
 import { FILE_SETTINGS, isCredentialOption } from '../security/credential-options.ts';
 import { passwordFromStdin } from '../security/secret-input.ts';
 
-/** Loads the commands, to check the names and values of settings. */
+/** Loads all CLI commands, so that a profile's settings can be validated against their options. */
 export type LoadTree = () => Promise<Command>;
 
 export function profileCommand(host: Host, loadTree: LoadTree): Command {
@@ -74,7 +74,7 @@ const settingsText = (settings: Profile): string =>
     .map(([name, value]) => `${name}=${value}`)
     .join(' ');
 
-/** One line per variable that has precedence over the current profile. */
+/** Returns a warning for each environment variable that overrides the current profile. */
 function overrides({ env }: Host, current: string | undefined): readonly string[] {
   const { profiles } = readProfiles(env);
   const named = env['RELEVO_PROFILE'];
@@ -165,7 +165,7 @@ const withSubcommands = (command: Command): readonly Command[] => [
   ...command.commands.flatMap(withSubcommands),
 ];
 
-/** Refuses names that no command has, and values that no command accepts. */
+/** Throws unless some CLI command has an option that is named `key` and accepts `value`. */
 function checkSetting(tree: Command, key: string, value: string): void {
   const commands = withSubcommands(tree);
   const options = commands.flatMap((command) => optionFor(command, key) ?? []);

@@ -37,15 +37,15 @@ import { BrokerProcess } from '../local-cluster/processes.ts';
 import { table } from '../output.ts';
 import { durationText, plural } from '../units.ts';
 
-/** A cluster with many partitions takes a while to start. After this time it counts as stuck. */
+/** How long to wait for the brokers to become ready. A start with many partitions can be slow. */
 const READY_TIMEOUT_MS = 60_000;
-/** Time to hand over leadership and close the logs, before SIGKILL. */
+/** How long a broker gets to shut down cleanly before it is sent SIGKILL. */
 const STOP_TIMEOUT_MS = 20_000;
 /** Time limit for an answer from a broker that has reported ready. */
 const ANSWER_TIMEOUT_MS = 10_000;
 /** How often we check for other running brokers when our own processes have all ended. */
 const WATCH_EVERY_MS = 1000;
-/** This many checks without an answer end the command: a minute to restart a broker by hand. */
+/** `relevo start` exits after this many checks, one per second, in which no broker has answered. */
 const SILENCES_MAX = 60;
 /** How often we look for brokers that another `relevo start` has added. */
 const ADDED_EVERY_MS = 250;
@@ -264,7 +264,7 @@ function welcomeText(
   ].join('\n');
 }
 
-/** Where clients of a protocol connect, or how to let them. */
+/** Returns a line with the address for a protocol's clients or, if the protocol is off, how to enable it. */
 function protocolLine({ brokers, port }: LocalCluster, protocol: ClientProtocol): string {
   const { name, listenerKey, localPortOffset = 0 } = protocol;
   const served = brokers.flatMap(({ protocols }) => protocols.get(protocol) ?? []);
@@ -295,8 +295,8 @@ function topicsTable(topics: readonly ListedTopic[]): string {
 }
 
 /**
- * Returns when the user stops the command; throws when no broker of the cluster is left. Brokers that are added meanwhile
- * join `processes`.
+ * Waits until the user stops the command, or throws once all brokers have exited. Meanwhile it
+ * launches any brokers that are added to the cluster, and appends them to `processes`.
  */
 async function untilStopped(
   context: CommandContext,

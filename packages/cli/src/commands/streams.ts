@@ -99,8 +99,8 @@ async function reset(
   }
   if (execute) {
     const gone = ignoring('UNKNOWN_TOPIC_OR_PARTITION');
-    // Also try to delete internal topics that were not listed: the user may only lack the right to
-    // see them.
+    // Take the topics to delete from the application's stored topology, if there is one. The
+    // cluster's topic list omits topics that the user may not describe.
     const all = internalTopicsOf(id, topology, topology?.internalTopics ?? existing).own;
     // Delete the stored topology last. While it names a deleted topic, the application refuses to
     // start, so it cannot run on partly deleted state.

@@ -27,7 +27,7 @@ export async function deleteTopics(
       (shown) => `deleted topic ${topic}${backupsText(topic, shown.backups)}`,
     );
   }
-  // The deletion is done, so if this listing fails, only the hint about undoing it is missing.
+  // List the deleted topics, for a hint on undoing the deletion. On an error, just omit the hint.
   const kept = await admin
     .listDeletedTopics({ timeoutMs: HINT_TIMEOUT_MS })
     .catch((error: unknown) => {
@@ -88,7 +88,7 @@ export async function purgeTopic(
   const { admin } = await context.connect();
   const unknown = await admin.purgeTopic(topic, { topicId: id }).catch((error: unknown) => {
     const isUnknown = error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
-    // Restore points may still hold a topic that the brokers have already purged.
+    // The brokers may have purged the topic earlier. Go on, because backups may still contain it.
     if (isUnknown && id === undefined) return error;
     throw error;
   });
@@ -107,7 +107,7 @@ interface Backups extends TopicPoints {
   readonly erased: boolean;
 }
 
-/** Finds or erases a purged topic's copies in backups. Returns undefined if there is nothing to report. */
+/** Lists the backups that still contain a permanently deleted topic. If `erased` is set, erases it from them. */
 async function afterPurge(
   { connect, out }: CommandContext,
   topic: string,

@@ -26,7 +26,7 @@ import { deleteTopics, listDeletedTopics, purgeTopic, restoreTopic } from './top
 
 const PARTITIONS_MAX = 10_000;
 const REPLICATION_FACTOR_MAX = 32_767;
-/** Time limit for looking up offsets. A partition without a leader has none. */
+/** Timeout for looking up a topic's offsets, which cannot succeed while a partition has no leader. */
 const OFFSETS_TIMEOUT_MS = 10_000;
 const ARCHIVE_TIMEOUT_MS = 3000;
 
@@ -211,7 +211,7 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
     described.push(isKept ? { ...found, keptForGroups: await keptForGroups(admin, topic) } : found);
   }
   const { style } = context.out;
-  // If the broker is too old or no controller is active, only the archive sizes are left out.
+  // Fetch the topics' sizes in the object store. If that fails, describe the topics without them.
   const status = await admin.backups
     .status({ timeoutMs: ARCHIVE_TIMEOUT_MS })
     .catch((error: unknown) => {
@@ -232,7 +232,7 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
   );
 }
 
-/** Asks the leaders which records retention keeps only because a group has not read them. */
+/** Finds the records that are past their retention, but are kept because a consumer group has not read them. */
 async function keptForGroups(admin: Admin, topic: string): Promise<readonly KeptRecords[]> {
   const dirs = await admin.describeLogDirs({ topics: [topic] });
   return dirs
@@ -258,7 +258,7 @@ async function topicOffsets(context: CommandContext, topics: readonly string[]):
 
 async function offsetsOf(admin: Admin, topic: string): Promise<TopicOffsets> {
   const query = { topic, timeoutMs: OFFSETS_TIMEOUT_MS };
-  // The starts are read first, so that retention cannot move them past the ends that were read.
+  // Read the start offsets first. Read later, they could have advanced past the end offsets.
   const starts = await admin.listOffsets({ ...query, at: 'earliest' });
   const ends = await admin.listOffsets({ ...query, at: 'latest' });
   const partitions = ends.map(({ partition, offset: latest }) => {
@@ -293,8 +293,8 @@ async function alterTopic(
       );
     }
   } else if (settings || partitions !== undefined) {
-    // Refuse the combination, which would be half applied if the cluster rejected the replication
-    // factor.
+    // Refuse --replication-factor together with other changes. If the cluster rejected the new
+    // factor, the other changes would already have been applied.
     throw usageError(
       '--replication-factor needs a command of its own: make the other changes first',
     );

@@ -9,9 +9,9 @@ import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts'
 import { InputLines } from '../input-lines.ts';
 import { count, plural } from '../units.ts';
 
-/** Receipts from stdin that are verified at a time. */
+/** How many write receipts are read from stdin and then verified in one call. */
 const RECEIPTS_PER_CALL = 10_000;
-/** How much of an input line is kept. Every token is shorter, so only invalid lines are cut. */
+/** Input lines are truncated to this length. Every valid receipt token is shorter. */
 const KEPT_BYTES = 400;
 
 /** The exit code for each result of verifying a receipt. With several receipts, the highest code is used. */
@@ -115,7 +115,7 @@ function tokenInJson(text: string): string | undefined {
     const { token }: { readonly token?: unknown } = JSON.parse(text);
     return typeof token === 'string' ? token : undefined;
   } catch {
-    // The line is reported as an invalid token.
+    // The line is not valid JSON. It will later be reported as an invalid receipt token.
     return undefined;
   }
 }

@@ -8,14 +8,14 @@ export interface Suggestion {
   readonly description: string;
 }
 
-/** `files`: the shell completes file names. */
+/** The candidates for tab completion, or `files` to let the shell complete file names. */
 export type Suggestions = readonly Suggestion[] | 'files';
 
 /** The sources of the names that tab completion suggests. They must not throw. */
 export interface Lookups {
-  /** The program, with the module of the command `name` loaded. */
+  /** Builds the CLI's command tree, in which only the command `name` is fully loaded. */
   readonly program: (name: string | undefined) => Promise<Command>;
-  /** These list names in the cluster. `given` has the options typed so far, by their long names. */
+  /** Lists the cluster's schema subjects. `given` has the options typed so far, by their long names. */
   readonly subjects: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly topics: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly groups: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;

@@ -1,13 +1,13 @@
 /**
- * The scripts that connect a shell to `relevo __complete`. It gets the words after the program's name up to
- * the cursor, as arguments that no shell evaluates, and prints one suggestion per line: the word, a tab,
- * its description. The only line `:files` means that the shell should complete file names.
+ * Shell scripts for tab completion. Each passes the words typed so far, unevaluated, to `relevo
+ * __complete`. That command prints one suggestion per line: the word, a tab and a description. If
+ * it prints just `:files`, the shell completes file names.
  */
 
 /**
- * Bash splits words at "=" and ":", so `--bootstrap localhost:9093` arrives in pieces. They are joined, and
- * what is before the last piece is removed from the suggestions. Bash inserts them as they are, so they are quoted.
- * Works from bash 3.2 on.
+ * The completion script for bash 3.2 and later. Bash splits `localhost:9093` at ":" (and at "="),
+ * and replaces only the last piece. So the script rejoins the pieces, and strips `localhost:` from
+ * each suggestion. It also quotes the suggestions, because bash inserts them verbatim.
  */
 const BASH = `# Completion of relevo for bash. Load it now: source <(relevo completion bash)
 # Always: relevo completion bash > ~/.local/share/bash-completion/completions/relevo

@@ -42,7 +42,7 @@ export async function pipelinesOf(
   );
 }
 
-/** Leaves out the sources of other hosts, so that all machines can have the same file. */
+/** Loads the pipelines that should run on this host. The file may also define pipelines for other hosts. */
 export async function localPipelines(
   context: CommandContext,
   file: string,

@@ -1,4 +1,4 @@
-/** `relevo connect run`. If one pipeline stops, the others hand over and the process fails, so that its supervisor notices. */
+/** `relevo connect run`. If one pipeline stops, all are stopped and the process exits with an error. */
 import { setMaxListeners } from 'node:events';
 import { onAbort } from '@relevo/client/internal';
 import type { Pipeline, TaskStatus } from '@relevo/connect';

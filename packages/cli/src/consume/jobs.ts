@@ -1,11 +1,11 @@
-/** `consume --share`: prints the jobs of a queue. A job is accepted when stdout has taken it. */
+/** `consume --share`: prints a share group's records, and acknowledges each once it is written to stdout. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { Job, Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import type { RecordWriter } from './record-writer.ts';
 
-/** The most jobs that may be printed but not yet accepted. */
+/** The most share group records that this consumer holds without having acknowledged them. */
 const OPEN_JOBS_MAX = 500;
 
 export async function printJobs(

@@ -5,10 +5,10 @@
 import type { Range } from './ranges.ts';
 import type { RawRecord } from './record-writer.ts';
 
-/** Limits how many offsets of a partition are in memory. */
+/** The most offsets per partition that are read at a time while searching backwards. It bounds the memory. */
 const WINDOW_MAX = 200_000;
 
-/** Returns the parts of the ranges that have their last `count` records. */
+/** Raises the start of each partition's offset range, so that the range holds only its last `count` records. */
 export async function narrowToLast(
   ranges: readonly Range[],
   count: number,

@@ -1,10 +1,10 @@
 /**
- * The newest records of several partitions, for --last: of the last n records of each partition, the n
- * with the latest timestamps, oldest first.
+ * Merges the last N records of several partitions for `consume --last N`: keeps the N newest by
+ * timestamp, and returns them oldest first.
  *
- * Producers set the timestamps, so they may go back within a partition. To keep the order of each
- * partition, a record counts as at least as new as the records before it. This rank never changes when
- * more records arrive, so everything that is not among the newest n can be dropped at any time.
+ * Producers set the timestamps, so they can decrease within a partition. To preserve offset order,
+ * a record is sorted by the highest timestamp seen so far in its partition. That sort key never
+ * changes later, so a record that is not among the newest N can be dropped at any time.
  */
 import type { RawRecord } from './record-writer.ts';
 

@@ -1,4 +1,4 @@
-/** Which offsets `consume` reads, from --from and --until, before it reads anything. */
+/** Converts the --from and --until options of `consume` to an offset range for each partition. */
 import { ApiError } from '@relevo/base/errors';
 import type { Admin, Isolation, StartPosition } from '@relevo/client';
 
@@ -36,7 +36,7 @@ interface Query {
 
 type OffsetOf = (partition: number) => number;
 
-/** The ranges are fixed here: records that are written later are not in them. */
+/** Returns the offset range to read in each partition. Records written after this call are not included. */
 export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly Range[]> {
   const { topic, partitions, from, until, isolation } = wanted;
   const query: Query = {
@@ -63,7 +63,7 @@ export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly R
   });
 }
 
-/** Says which ranges end early at an open transaction; undefined: none does. */
+/** Returns a warning that lists the partitions in which an open transaction stops the read early, if any. */
 export function blockedText(ranges: readonly Range[]): string | undefined {
   const places = ranges.flatMap(({ topic, partition, blockedAt }) =>
     blockedAt === undefined ? [] : [`${topic}-${partition} at offset ${blockedAt}`],
@@ -76,7 +76,7 @@ export function blockedText(ranges: readonly Range[]): string | undefined {
   );
 }
 
-/** Builds the error for a --from offset past the end of the log, as a broker reports it with --follow. */
+/** Builds the OFFSET_OUT_OF_RANGE error for a --from offset past the end of the log. */
 async function beyondEnd(
   admin: Admin,
   query: Query,

@@ -5,10 +5,10 @@ import type { RecordFormat } from '../record-format.ts';
 
 export type RawRecord = ConsumedRecord<Buffer | null, Buffer | null>;
 
-/** Records are written in chunks of about this size: one write per record would cost more than the rest. */
+/** Output is written to stdout in chunks of about this size, because one write per record would be slow. */
 const WRITE_BYTES = 64 * 1024;
 
-/** Formats records and writes them in chunks. Pending records never wait for more to arrive. */
+/** Formats records and writes them to stdout in chunks. A partial chunk is flushed on the next event-loop turn. */
 export class RecordWriter {
   records = 0;
   readonly #format: RecordFormat;
@@ -18,7 +18,7 @@ export class RecordWriter {
   #parts: Uint8Array[] = [];
   #bytes = 0;
   #scheduled: NodeJS.Immediate | undefined;
-  /** The last scheduled write; the next call of `write` waits for it. */
+  /** Resolves when the latest background flush to stdout is done. Further records wait for it. */
   #written: Promise<void> = Promise.resolve();
 
   constructor(out: Output, format: RecordFormat, max: number, decoder: RecordDecoder) {
@@ -28,12 +28,12 @@ export class RecordWriter {
     this.#max = max;
   }
 
-  /** Whether no more records are wanted. */
+  /** Whether the --max limit on records is reached, or stdout is closed. */
   get done(): boolean {
     return this.records >= this.#max || !this.#out.open;
   }
 
-  /** Resolves to the format for these records, when their schemas are loaded. */
+  /** Loads the schemas of these records, and returns a function that decodes and formats any one of them. */
   async formatFor(records: readonly RawRecord[]): Promise<(record: RawRecord) => Uint8Array> {
     const decode = await this.#decoder.load(records);
     return (record) => this.#format(decode(record));

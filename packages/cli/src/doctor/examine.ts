@@ -62,7 +62,7 @@ import { hostAndPort, joined, resolveHost, tryConnection, type HostPort } from '
 /** Limit for the under-replicated topics whose `min.insync.replicas` is looked up. */
 const TOPICS_MAX = 200;
 
-/** Collects the doctor's facts; a bad address does not make it fail. Only slow links take over RUN_MS. */
+/** Probes the bootstrap addresses and their brokers. Unreachable addresses are part of the result, not errors. */
 export async function examine(
   given: readonly string[],
   security: ConnectionSecurity,
@@ -190,7 +190,10 @@ class Examination {
     return new Map(read.map((facts) => [facts.address, facts]));
   }
 
-  /** Reads the partitions whose only in-sync replica is on this node, so that it detects and reports corruption. */
+  /**
+   * Adds a broker's corrupt replicas to `facts`. A broker notices corruption when records are read,
+   * so this first consumes the partitions for which the broker is the only in-sync replica.
+   */
   async #withDamage(facts: AddressFacts, topics: readonly TopicMetadata[]): Promise<AddressFacts> {
     if (facts.service?.kind !== 'relevo') return facts;
     const { node } = facts.service;
@@ -205,7 +208,7 @@ class Examination {
     });
   }
 
-  /** Returns the topics that the user may read. Trying others would fill the audit log and `acl suggest`. */
+  /** Returns the topics that the user may read. Trying to read the others would fill the audit log with denials. */
   async #readable(
     channel: Channel,
     { aclMode }: NodeDescription,
@@ -267,8 +270,8 @@ class Examination {
       Promise.race([asking, sleep(ms, undefined, { ref: false })]);
     let stranger: Service | undefined;
     if ((await waitFor(this.#deadline.left(CALL_MS))) === undefined) {
-      // No answer yet. Probe the port's protocol, and keep waiting only if it may be a slow Relevo
-      // node.
+      // The gRPC call has no answer yet. Find out which protocol the port speaks, and stop waiting
+      // if that rules out a Relevo node.
       stranger = await recognise(endpoint, undefined, this.#deadline.left(RECOGNISE_MS));
       if (!mayBeNode(stranger) && (await waitFor(0)) === undefined)
         return { service: stranger, samples: [] };
@@ -316,7 +319,7 @@ class Examination {
     return samples;
   }
 
-  /** Which nodes answer on new connections: behind a load balancer they may differ. */
+  /** Connects to one address several times, and returns the node reached each time. This reveals load balancers. */
   async #answerers(ips: readonly string[], { host, port }: HostPort): Promise<Answerer[]> {
     const rounds = Math.ceil(FURTHER_CONNECTIONS / ips.length);
     const targets = Array.from({ length: rounds }, () => ips).flat();
@@ -343,7 +346,7 @@ class Examination {
     });
   }
 
-  /** min.insync.replicas of the under-replicated topics. */
+  /** Fetches `min.insync.replicas` of each under-replicated topic, and stores it in `this.minInSync`. */
   async #askMinInSync(channel: Channel, metadata: ClusterMetadata): Promise<void> {
     const lacking = metadata.topics
       .filter(({ partitions }) =>
@@ -376,7 +379,7 @@ class Examination {
     }
   }
 
-  /** Runs `use` on a new channel. If `address` is an IP, `servername` is what the certificate must name. */
+  /** Runs `use` on a new gRPC channel. `servername` is the host name to expect in the TLS certificate. */
   async #over<Result>(
     address: string,
     use: (channel: Channel) => Promise<Result>,

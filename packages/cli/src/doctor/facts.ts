@@ -15,7 +15,7 @@ export type Resolution =
   | { readonly kind: 'resolved'; readonly ips: readonly string[] }
   /** No such name. */
   | { readonly kind: 'unknown' }
-  /** No answer in time. */
+  /** The DNS lookup timed out. */
   | { readonly kind: 'silent'; readonly waitedMs: number }
   | { readonly kind: 'failed'; readonly reason: string };
 
@@ -29,7 +29,7 @@ export type Connection =
   | { readonly kind: 'unreachable'; readonly reason: string }
   | { readonly kind: 'failed'; readonly reason: string };
 
-/** Something that cannot be used as a Relevo node, as far as its first bytes tell. */
+/** What the doctor found on a port where it expected a usable Relevo node. */
 export type Stranger =
   /** A gRPC server without Relevo's services. */
   | { readonly kind: 'grpc'; readonly said: string }
@@ -44,16 +44,16 @@ export type Stranger =
   | { readonly kind: 'kafka' }
   /** A service with an unknown protocol. `said` is the first line that it sent. */
   | { readonly kind: 'other'; readonly said: string }
-  /** Accepts connections and closes them at once. */
+  /** A server that accepts connections and closes them at once. */
   | { readonly kind: 'closes' }
-  /** Accepts connections and sends nothing. */
+  /** A server that accepts connections and sends nothing. */
   | { readonly kind: 'mute' };
 
 export type Service =
   | { readonly kind: 'relevo'; readonly node: NodeDescription }
-  /** A Relevo broker without the GetNode call. */
+  /** A Relevo broker that is too old to support the GetNode RPC. */
   | { readonly kind: 'older' }
-  /** A Relevo broker that does not describe itself to this user. */
+  /** A Relevo broker that this user is not authorized to describe. */
   | { readonly kind: 'restricted' }
   | Stranger;
 
@@ -65,7 +65,7 @@ export interface Sample {
   readonly node: NodeDescription;
 }
 
-/** The node that answered on a separate connection. */
+/** The node that one test connection has reached. Behind a load balancer, each may reach a different node. */
 export interface Answerer {
   readonly ip: string;
   readonly nodeId: number;
@@ -87,9 +87,9 @@ export interface AddressFacts {
   readonly endpoints: readonly Endpoint[];
   /** What answers at the address, or undefined if no connection could be made. */
   readonly service: Service | undefined;
-  /** Clock and round-trip samples from one connection. Empty unless the service is `relevo`. */
+  /** Measurements of the node's clock and round-trip time. Empty if no Relevo node answers at this address. */
   readonly samples: readonly Sample[];
-  /** The nodes that answered on further connections. They can differ behind a load balancer. */
+  /** The nodes reached by connecting to this address repeatedly. They can differ behind a load balancer. */
   readonly answerers: readonly Answerer[];
 }
 
@@ -106,7 +106,7 @@ export interface GivenFacts {
   readonly activity?: MoveActivity | undefined;
   /** The deleted topics that can be restored. Missing without an active controller, and from older brokers. */
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
-  /** The object store's status at the wall time `atMs`. Missing without a controller, and from older brokers. */
+  /** The object store's status, fetched at `atMs`. Undefined if no controller is active or the broker is too old. */
   readonly archive?:
     | {
         readonly status?: DescribeArchiveResponse;
@@ -116,17 +116,17 @@ export interface GivenFacts {
     | undefined;
   readonly mirrors?: readonly MirrorStatus[] | undefined;
   readonly mirrorsFailure?: string | undefined;
-  /** Whether each queue may write its dead letters. Missing if ACLs are off, and from older brokers. */
+  /** Whether ACLs let each share group write to its dead-letter topic. Undefined without ACLs or on old brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
-  /** Input for the zone checks. Missing without a controller, or if there are no zones and all is writable. */
+  /** Input for the checks of availability zones (racks). Undefined if those checks are skipped. */
   readonly zones?: ZoneFacts | undefined;
 }
 
 export interface ZoneFacts {
   readonly topics: readonly TopicDescription[];
-  /** The voters that are not brokers and have answered. The metadata does not have their zones. */
+  /** The controller-only nodes that answered. They are asked directly, as cluster metadata lacks their racks. */
   readonly voters: readonly NodeDescription[];
-  /** Why the topics or their settings are unknown. */
+  /** The error message, if the topics or their settings could not be fetched. */
   readonly failure: string | undefined;
 }
 
@@ -134,7 +134,7 @@ export interface Facts {
   /** The version of this program. */
   readonly version: string;
   readonly given: readonly GivenFacts[];
-  /** The given and the advertised addresses. */
+  /** The probe results for each bootstrap address and each address that a broker advertises. */
   readonly addresses: ReadonlyMap<string, AddressFacts>;
   /** min.insync.replicas of under-replicated topics, by topic name. */
   readonly minInSync: ReadonlyMap<string, number>;
@@ -147,7 +147,7 @@ export interface KnownNode {
   readonly samples: readonly Sample[];
 }
 
-/** Each node once. If it answers at several addresses, the advertised one is used. */
+/** Lists the nodes that answered. A node reached at several addresses is listed once, with its advertised one. */
 export function knownNodes(facts: Facts): readonly KnownNode[] {
   const byId = new Map<string, KnownNode>();
   for (const { address, service, samples } of facts.addresses.values()) {

@@ -35,7 +35,7 @@ export interface Finding {
   readonly status: Status;
   /** What was checked: an address, a broker, the cluster. */
   readonly subject: string;
-  /** What was seen. */
+  /** What the check has observed, as text for the user. */
   readonly found: string;
   /** What to change; null if there is nothing to do. */
   readonly change: string | null;

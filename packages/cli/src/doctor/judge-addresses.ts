@@ -1,4 +1,4 @@
-/** Checks the given addresses, and the addresses that brokers advertise. */
+/** The doctor's checks of the user's bootstrap addresses, and of the addresses that brokers advertise. */
 import type { ListenerAddress } from '@relevo/rpc/gen/common/listeners';
 import type { BrokerMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { knownNodes, type AddressFacts, type Facts, type GivenFacts } from './facts.ts';
@@ -21,7 +21,7 @@ const DEFAULT_LISTENER = 'default';
 
 // ------------------------------------------------------------------------------- given addresses
 
-/** Name, connection and service of each given address. */
+/** Reports whether each bootstrap address resolves in DNS, accepts connections and leads to a Relevo node. */
 export function judgeGiven(facts: Facts): Finding[] {
   const works = ({ metadata }: GivenFacts): boolean => metadata !== undefined;
   // One working address is enough: clients try one after another.
@@ -53,7 +53,7 @@ function judgeEntry(given: GivenFacts, facts: AddressFacts, severity: Severity):
   return [resolved, judgeEndpoints(facts), judgeService(given, facts, severity)];
 }
 
-/** Warns of the IP addresses of a name that time out, given that at least one accepts connections. */
+/** For a host name with at least one working IP address, warns if connections to its other IPs time out. */
 function judgeEndpoints({ address, endpoints, port }: AddressFacts): Finding {
   const found = endpointsText(endpoints);
   const slow = endpoints.filter(({ connection }) => connection.kind === 'silent');
@@ -127,12 +127,12 @@ const uninformedAdvice = ({ nodeId, voters }: NodeDescription): string =>
 
 interface Advertised {
   readonly broker: BrokerMetadata;
-  /** The listener through which the metadata with this broker address was fetched, or '' if unknown. */
+  /** The name of the listener for which the broker advertises this address, or '' if unknown. */
   readonly listener: string;
   readonly clusterId: string;
 }
 
-/** Checks every broker's address, as returned by each listener that was reached. */
+/** Checks the advertised broker addresses in the metadata that each bootstrap address has returned. */
 export function judgeAdvertised(facts: Facts): Finding[] {
   const told = new Map<string, Advertised>();
   for (const { address, metadata } of facts.given) {
@@ -224,7 +224,10 @@ function reachTrouble(
   return { found: `${strangerText(service)}${fenced}`, change };
 }
 
-/** Returns advice for an unreachable broker. `other` is advice to use another address, `own` to fix its config. */
+/**
+ * Returns advice for an unreachable broker. It may include the texts `other`, which suggests
+ * another bootstrap address, and `own`, which says how to fix the broker's advertised address.
+ */
 function unconnectedAdvice(
   address: AddressFacts,
   { id, fenced }: BrokerMetadata,
@@ -236,14 +239,14 @@ function unconnectedAdvice(
   const itself = isLoopback(address.host)
     ? `${address.host} always means the caller's own machine or container: ${set}`
     : set;
-  // Nothing listens there: more likely the broker is down than its address is wrong.
+  // A refused connection more likely means that the broker is down than that its address is wrong.
   const refused = address.endpoints.some(({ connection }) => connection.kind === 'refused');
   if (refused) return `start broker ${id} if it is not running; otherwise ${itself}`;
   if (other !== undefined || isLoopback(address.host)) return itself;
   return `check that broker ${id} is running; ${connectionAdvice(address)}; or ${set}`;
 }
 
-/** Checks that the right broker answers every time. */
+/** Reports a problem if any connection to a broker's advertised address has reached a different broker. */
 function identityTrouble(
   facts: Facts,
   advertised: Advertised,
@@ -300,7 +303,7 @@ const clusterIds = ({ service, answerers }: AddressFacts): readonly string[] => 
 
 // ------------------------------------------------------------------- names that are not advertised
 
-/** Checks whether clients can keep using the given address, or are redirected to another one. */
+/** Reports each bootstrap address that differs from the address that its broker advertises. */
 export function judgeNames(facts: Facts): Finding[] {
   return facts.given.flatMap((given) => {
     const entry = facts.addresses.get(given.address);
@@ -387,7 +390,7 @@ const leadsTo = (facts: Facts, address: string, nodeId: number): boolean => {
   return looked?.service?.kind === 'older' || answeringIds(looked).every((id) => id === nodeId);
 };
 
-/** The value of advertised.grpc with `address` for `listener`. */
+/** Formats a value for the setting `advertised.grpc`, with the address of `listener` replaced by `address`. */
 const withListener = (
   advertised: readonly ListenerAddress[],
   listener: string,
@@ -398,7 +401,7 @@ const withListener = (
     .map((one) => (advertised.length > 1 ? `${one.listener}://${one.address}` : one.address))
     .join(', ');
 
-/** What to set on the broker: the exact value if an address works from here, else its form. */
+/** Returns advice to fix a broker's `advertised.grpc`. It names a working address, if the doctor found one. */
 function setAdvertised(facts: Facts, { broker, listener, clusterId }: Advertised): string {
   const { id } = broker;
   for (const looked of facts.addresses.values()) {

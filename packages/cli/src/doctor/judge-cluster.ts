@@ -6,7 +6,7 @@ import { knownNodes, firstMetadata, type Facts } from './facts.ts';
 import { trouble, well, type Finding } from './findings.ts';
 import { durationText, plural } from '../units.ts';
 
-/** The leader hears from each voter several times a second, so this is a long silence. */
+/** A quorum voter counts as unresponsive after this time. It normally answers several times a second. */
 const VOTER_SILENT_MS = 2000;
 /** A node gets a warning if it is more metadata log entries behind than this. A small lag is normal. */
 const BEHIND_WARN = 1000;
@@ -196,7 +196,7 @@ function judgeLag(facts: Facts): Finding[] {
     );
 }
 
-/** Node ids by what they report. */
+/** Takes pairs of a node id and a value that the node has reported, and groups the ids by value. */
 function grouped(views: readonly (readonly [number, string])[]): Map<string, number[]> {
   const groups = new Map<string, number[]>();
   for (const [id, view] of views) groups.set(view, [...(groups.get(view) ?? []), id]);
@@ -260,7 +260,7 @@ function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[]
     );
 }
 
-/** Warns that partition metadata is stale without a controller majority, which alone can update it. */
+/** Warns that partition metadata is out of date if the controller quorum has lost its majority. */
 function judgeAge(facts: Facts, metadata: ClusterMetadata, all: string): Finding[] {
   if (!hasNoMajority(facts)) return [];
   const gone = goneBrokers(facts, metadata);
@@ -272,7 +272,7 @@ function judgeAge(facts: Facts, metadata: ClusterMetadata, all: string): Finding
   return [trouble('warn', 'partitions', 'cluster', { found, change })];
 }
 
-/** Reports partitions whose leader is unreachable. Clients are sent to it even if it is down. */
+/** Reports partitions whose leader, according to the metadata, is a broker that the doctor cannot reach. */
 function judgeLeaders(
   facts: Facts,
   metadata: ClusterMetadata,
@@ -408,7 +408,7 @@ function problems(
     );
 }
 
-/** What brings a leader back: a replica with all acknowledged records must be running and its log usable. */
+/** Returns advice for leaderless partitions: how to bring back a replica that has all acknowledged records. */
 function howToLead(leaderless: readonly NamedPartition[], toLead: string | undefined): string {
   const unusable = leaderless.filter(({ isr, elr, offline }) =>
     [...isr, ...elr].every((id) => offline.includes(id)),
@@ -422,7 +422,7 @@ function howToLead(leaderless: readonly NamedPartition[], toLead: string | undef
   );
 }
 
-/** Which of the brokers with replicas of these partitions are down. */
+/** Returns advice on which brokers to start, so that these unhealthy partitions can recover. */
 function whoToStart(
   facts: Facts,
   metadata: ClusterMetadata,
@@ -432,7 +432,7 @@ function whoToStart(
   const running = metadata.brokers
     .filter(({ id, fenced }) => !fenced && !gone.includes(id))
     .map(({ id }) => id);
-  // Without a leader, only the last in-sync replicas can help.
+  // A leaderless partition needs a broker from its ISR or its eligible leader replicas (ELR).
   const wanted = partitions.flatMap(({ leader, isr, elr, replicas }) =>
     leader < 0 && isr.length + elr.length > 0
       ? [...isr, ...elr]

@@ -43,7 +43,7 @@ const insecureListeners = (node: NodeDescription): Finding[] =>
     }),
   );
 
-/** Reports client listeners that needlessly accept inter-node calls, which have a listener of their own. */
+/** Warns if a client listener accepts inter-broker calls although brokers use a different listener for those. */
 function wideListener(node: NodeDescription): Finding[] {
   const { nodeId, clusterListeners, interBrokerListener, advertised } = node;
   const wide = advertised.filter(

@@ -11,7 +11,7 @@ import { plural } from '../units.ts';
  */
 const SKEW_WARN_MS = 500;
 const SKEW_FAIL_MS = 10_000;
-/** A longer round trip causes a warning, because acks=all takes at least two, and a failover several. */
+/** A round-trip time above this causes a warning. A write with acks=all takes at least two round trips. */
 const ROUND_TRIP_WARN_MS = 100;
 
 // ----------------------------------------------------------------------------------------- serving
@@ -101,7 +101,10 @@ export interface Skew {
   readonly uncertaintyMs: number;
 }
 
-/** Uses the sample with the shortest round trip, as NTP does, and assumes the middle of it. */
+/**
+ * Estimates a broker's clock skew as NTP does: it takes the call with the shortest round trip, and
+ * assumes that the broker read its clock halfway through that call.
+ */
 export function skewOf(samples: readonly Sample[]): Skew | undefined {
   const [best] = samples.toSorted((a, b) => a.roundTripMs - b.roundTripMs);
   if (best === undefined) return undefined;

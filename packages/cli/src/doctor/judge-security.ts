@@ -1,4 +1,4 @@
-/** Checks certificates, and settings that are only meant for the time in which a cluster is being secured. */
+/** Checks TLS certificates, and warns of lax settings that are meant only for migrating to a secured cluster. */
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { deadLetterText } from '../security/affected-queues.ts';
 import { isoTime } from '../time.ts';

@@ -1,4 +1,4 @@
-/** Says for each zone what its loss would stop or lose now, and which partitions have too few zones already. */
+/** Reports which partitions would become unavailable or lose data if an availability zone (rack) failed. */
 import { brokerId } from '@relevo/base/ids';
 import { isEnoughInSync, spansRacks, type RackRule } from '@relevo/base/in-sync';
 import { listText } from '@relevo/base/list-text';

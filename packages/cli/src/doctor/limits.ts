@@ -1,6 +1,6 @@
 /**
- * Time limits of the doctor in ms. Brokers are examined in parallel, so a run takes as long as its slowest
- * address: about 5 s if one never answers, and never longer than RUN_MS. On a slow link they all grow.
+ * The timeouts of `relevo doctor`, in ms. Addresses are probed in parallel, so one that never
+ * answers delays the run by about 5 s. On a slow network, all timeouts are extended.
  */
 import { performance } from 'node:perf_hooks';
 
@@ -12,7 +12,7 @@ export const CALL_MS = 2000;
 export const RECOGNISE_MS = 3000;
 /** The time limit for all clock and round-trip samples of one broker. */
 export const SAMPLING_MS = 2000;
-/** The time limit for reading the records that only one broker has. */
+/** How long the doctor reads partitions with a single in-sync replica, to uncover corrupt records. */
 export const READING_MS = 1000;
 /** The time limit for the first answer from a port that speaks TLS or HTTP/2. */
 export const FIRST_CALL_MS = 11_000;
@@ -20,7 +20,7 @@ export const RUN_MS = 12_000;
 /** On a slow link, the deadline of a run is extended by the time that this many new connections take. */
 const CONNECTIONS_IN_A_ROW = 8;
 
-/** Samples of each broker's clock and round trip. */
+/** How many times each broker's clock and round-trip time are measured. */
 export const SAMPLES = 6;
 export const FURTHER_CONNECTIONS = 3;
 /** At most this many IP addresses of one name are tried. */
@@ -34,7 +34,7 @@ export class Deadline {
     this.#endMs = performance.now() + limitMs;
   }
 
-  /** Notes how long a new connection took to answer. If it was slow, each later step gets that much extra. */
+  /** Records how long connecting took. If it was slow, all later timeouts are extended by that time. */
   connectedIn(tookMs: number): void {
     if (tookMs > CALL_MS / 2) this.#connectMs = Math.max(this.#connectMs, Math.ceil(tookMs));
   }

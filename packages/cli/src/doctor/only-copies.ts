@@ -1,13 +1,13 @@
 /**
- * A broker learns of damage in a log when the records are read. So the doctor reads those that no other broker has, as
- * far as it gets in a short time, before it asks the broker what is damaged.
+ * A broker notices corrupt records when they are read. So before the doctor asks a broker about
+ * corruption, it briefly consumes the partitions for which that broker is the only in-sync replica.
  */
 import { RpcError, type Channel } from '@relevo/base/ports';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import { Deadline } from './limits.ts';
 
-/** Reads the partitions whose only in-sync replica is on `nodeId`, one topic at a time. False: there are none. */
+/** Consumes the partitions whose only in-sync replica is on `nodeId`. Returns false if there are none. */
 export async function readOnlyCopies(
   channel: Channel,
   nodeId: number,

@@ -66,7 +66,7 @@ interface Exchanged {
   readonly closed: boolean;
 }
 
-/** Sends `question` and reads until there is enough to judge, the peer closes, or the time is up. */
+/** Sends `question` on a new TCP connection, and returns the first bytes of the reply, if any arrive in time. */
 function exchange({ ip, port }: Endpoint, question: Buffer, limitMs: number): Promise<Exchanged> {
   return new Promise((resolve) => {
     const socket: Socket = connect({ host: ip, port });
@@ -90,7 +90,10 @@ function exchange({ ip, port }: Endpoint, question: Buffer, limitMs: number): Pr
   });
 }
 
-/** The protocol chosen over TLS; '' if the handshake was understood but refused; undefined: no TLS. */
+/**
+ * Tries a TLS handshake, and returns the negotiated ALPN protocol, such as `h2`. Returns '' if the
+ * port speaks TLS but agrees on no protocol, and undefined if it does not speak TLS.
+ */
 function tlsProtocol({ host, ip, port }: Endpoint, limitMs: number): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connectTls({
@@ -119,7 +122,7 @@ function tlsProtocol({ host, ip, port }: Endpoint, limitMs: number): Promise<str
   });
 }
 
-/** Whether it answers /readyz like the listener.http of a broker. */
+/** Whether the port answers `GET /readyz` in the way that a Relevo broker's HTTP listener does. */
 async function readiness({ ip, port }: Endpoint, limitMs: number): Promise<boolean> {
   try {
     const signal = AbortSignal.timeout(limitMs);
@@ -128,7 +131,7 @@ async function readiness({ ip, port }: Endpoint, limitMs: number): Promise<boole
     if (typeof answer !== 'object' || answer === null || !('status' in answer)) return false;
     return answer.status === 'ok' || answer.status === 'failing';
   } catch {
-    // Not HTTP; the other probes show what it is.
+    // The port gave no JSON response over HTTP, so it is not a broker's HTTP listener.
     return false;
   }
 }

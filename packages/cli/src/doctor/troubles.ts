@@ -1,9 +1,9 @@
-/** Describes why an address cannot be used as a Relevo node, and what to change. */
+/** The doctor's messages about an address at which no Relevo node can be reached, with advice on fixing it. */
 import type { AddressFacts, Endpoint, Service, Stranger } from './facts.ts';
 
 export const isLoopback = (host: string): boolean => /^(localhost|127\..*|::1)$/i.test(host);
 
-/** Why the name has no usable IP address. */
+/** Returns a message that says why the DNS lookup of the host failed, or undefined if it succeeded. */
 export function nameTrouble({ host, resolution }: AddressFacts): string | undefined {
   switch (resolution.kind) {
     case 'resolved':
@@ -63,7 +63,7 @@ export function connectionAdvice({ host, port, endpoints }: AddressFacts): strin
 export const isNode = (service: Service | undefined): service is Exclude<Service, Stranger> =>
   service?.kind === 'relevo' || service?.kind === 'older' || service?.kind === 'restricted';
 
-/** What answers instead of a Relevo node. */
+/** Describes, for the user, the service that was found on a port instead of a usable Relevo node. */
 export function strangerText(stranger: Stranger): string {
   switch (stranger.kind) {
     case 'grpc':

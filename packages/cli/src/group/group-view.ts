@@ -111,7 +111,7 @@ function partitionsTable(group: DescribedGroup, style: Style): string {
 const memberNames = ({ members }: DescribedGroup): ReadonlyMap<string, string> =>
   new Map(members.map((member) => [member.memberId, nameOf(member)]));
 
-/** The columns "lag" and "behind by". An exact lag stays a number, which tables align. */
+/** Returns two table cells: the lag in records and in time. An exact count is a number, to be right-aligned. */
 export function lagCells(lag: ReportedLag): [number | string | undefined, string] {
   const text = lagText(lag, String);
   const age = text === '0' ? undefined : lagTimeText(lag, durationText);
@@ -159,7 +159,7 @@ export function stallLines(group: DescribedGroup, nowMs: number, style: Style): 
   });
 }
 
-/** Names the records that retention has deleted before the group had read them. */
+/** Returns a warning with the offset ranges that retention deleted before the group read them, if any. */
 function missedText({ partitions }: DescribedGroup, style: Style): string {
   const gaps = partitions.flatMap((at) => {
     const { offset: from, logStartOffset: to } = at;
@@ -180,7 +180,7 @@ function keyText(key: Buffer): string {
   return shown.length <= KEY_LENGTH_MAX ? shown : `${shown.slice(0, KEY_LENGTH_MAX)}…`;
 }
 
-/** Who has each partition, since when and why; then what has happened to the group. */
+/** Formats the output of `--why`: each partition's owner, when and why it was assigned, and recent rebalances. */
 export function whyText(group: DescribedGroup, nowMs: number, style: Style): string {
   const names = memberNames(group);
   const nameFor = (memberId: string): string => names.get(memberId) ?? shortId(memberId);
@@ -230,7 +230,7 @@ function rebalanceText(rebalance: Rebalance, nowMs: number, { names, nameFor }: 
 function named(sentence: string, names: ReadonlyMap<string, string>): string {
   let text = sentence;
   for (const [memberId, name] of names) text = text.replaceAll(memberId, name);
-  // Only the id is known of members that are gone.
+  // Members that have left the group are not in `names`, so just shorten their ids.
   return text.replaceAll(/(?<=\bmember )\S+/g, shortId);
 }
 
@@ -251,9 +251,9 @@ export interface GroupLag {
   readonly group: string;
   readonly state: string;
   readonly members: number;
-  /** Records that the group has not read. Partitions without a commit or an answer are left out. */
+  /** The number of unread records, summed over the partitions whose committed offset and end are known. */
   readonly lag: number;
-  /** Set if `lag` is not exact: the upper bound, with the partitions that have no commit. */
+  /** An upper bound for the lag that includes partitions without a committed offset. Undefined if `lag` is exact. */
   readonly maxLag: number | undefined;
   /** The age of the oldest unread record, in ms. */
   readonly lagMs: number;

@@ -98,7 +98,7 @@ function rowsWith(text: string, delimiter: string): readonly Row[] {
     .filter(({ cells }) => cells.length > 0);
 }
 
-/** Where a header has group (if at all), topic, partition and offset. Undefined: the row is not a header. */
+/** Returns the column indexes of group (optional), topic, partition and offset, if `row` is a CSV header. */
 function columnsOf(row: Row | undefined): readonly number[] | undefined {
   const names = row?.cells.map((cell) => cell.toLowerCase().replaceAll(/[^a-z]/g, '')) ?? [];
   const [group = -1, ...others] = [
@@ -133,7 +133,7 @@ function offsetIn(row: Row, fields: readonly string[]): GroupOffset | undefined 
   }
   const isEscaped =
     row.text.endsWith('"') && group?.startsWith("'") === true && FORMULA.test(group);
-  // A topic's leading apostrophe is always an escape, because topic names cannot contain one.
+  // Strip the leading apostrophes that were added to keep spreadsheets from evaluating the names.
   return {
     group: isEscaped ? group.slice(1) : group,
     topic: topic.replace(/^'-/, '-'),

@@ -1,4 +1,4 @@
-/** Shows many groups or queues, once or again and again. */
+/** Prints an overview of consumer groups or share groups, and refreshes it with --watch. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
@@ -38,7 +38,7 @@ export async function showOrWatch(
   }
   const show = await liveDisplay(context);
   while (!context.signal.aborted && out.open) {
-    // Keep watching while coordinators move.
+    // Show an error and keep refreshing: it may be temporary, as during a coordinator failover.
     const text = await look().catch((thrown: unknown) =>
       out.json ? JSON.stringify({ error: messageOf(thrown) }) : printable(messageOf(thrown)),
     );

@@ -1,4 +1,4 @@
-/** Where `group reset-offsets` moves the offsets, and which. */
+/** Parses the options of `group reset-offsets` that select the partitions and their new offsets. */
 import type { ResetPosition, TopicPartitions } from '@relevo/client';
 import { usageError } from '../exit-codes.ts';
 import { parsePosition } from '../position.ts';

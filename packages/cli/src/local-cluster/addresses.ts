@@ -70,7 +70,7 @@ async function whyTaken(
   );
 }
 
-/** Tries to listen; undefined if that works. */
+/** Tests whether a server can bind to the address. Returns the error, or undefined on success. */
 function listenError(address: string): Promise<NodeJS.ErrnoException | undefined> {
   const { host, port } = parseHostPort(address) ?? {};
   return new Promise((resolve) => {
@@ -80,7 +80,7 @@ function listenError(address: string): Promise<NodeJS.ErrnoException | undefined
   });
 }
 
-/** The id of the cluster whose broker answers there; undefined if none does. */
+/** Returns the cluster id of the broker at `address`, or undefined if no broker answers. */
 export async function clusterIdAt(
   { secure }: LocalCluster,
   address: string,
@@ -98,7 +98,7 @@ export async function clusterIdAt(
     await relevo.close();
     return clusterId;
   } catch {
-    // No ready broker there.
+    // The connection failed, so no broker is ready at this address.
     return undefined;
   }
 }

@@ -1,4 +1,4 @@
-/** The store of `relevo start --archive`. Its settings are in the brokers' files, so later starts keep it. */
+/** Sets up the object store for `relevo start --archive`, and saves its settings in the brokers' config files. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { basename, resolve, sep } from 'node:path';
@@ -87,7 +87,7 @@ export async function planStore(
   }
 }
 
-/** A broker's settings with this store. A new cluster has no files yet, so the required settings are made up. */
+/** Returns a broker config that uses this object store. For a new cluster, required settings get dummy values. */
 function configWith(
   cluster: PlannedCluster,
   variables: CommandContext['host']['env'],
@@ -120,7 +120,7 @@ export function writeStore(cluster: PlannedCluster, settings: StoreSettings): vo
     for (const key of KEYS.filter((name) => settings[name] !== '')) {
       if (key === 'archive.s3.addressing.style' && settings[key] === 'auto') continue;
       if (key === 'archive.azure.credentials' && settings[key] === 'environment') continue;
-      // The default store gets a relative path, so that the project's folder can be moved.
+      // Save the default archive directory as a relative path, so it can be moved with the cluster.
       const value =
         settings[key] === defaultStore(cluster) ? `../${basename(settings[key])}` : settings[key];
       const others = text.split('\n').filter((line) => !line.startsWith(`${key}:`));

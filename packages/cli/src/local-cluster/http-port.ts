@@ -1,4 +1,4 @@
-/** The HTTP ports of a local cluster, as their files and the environment configure them. */
+/** Finds the HTTP addresses of a local cluster's brokers, from their config files and the environment. */
 import { httpListenerName, securityOf } from '@relevo/node/config/listener-security';
 import type { Host } from '../context.ts';
 import { configIn, type LocalBroker, type LocalCluster } from './layout.ts';
@@ -9,7 +9,7 @@ export function httpUrlOf({ configFile, http }: LocalBroker, env: Host['env']): 
   return `${hasTls ? 'https' : 'http'}://${http}`;
 }
 
-/** Where the console is, or how to turn it on. */
+/** Returns lines to print with the web console's URL or, if the console is off, how to enable it. */
 export function consoleLines({ brokers, secure }: LocalCluster, env: Host['env']): string[] {
   const serving = brokers.find(({ configFile }) => configIn(configFile, env)?.['http.api']);
   if (serving === undefined) {

@@ -82,7 +82,7 @@ export interface LayoutOptions extends MqttOptions {
   readonly zones?: number | undefined;
   /** Delete the contents of the directory first. */
   readonly fresh: boolean;
-  /** For a new cluster: TLS, logins and rights. */
+  /** Whether a newly created cluster uses TLS, authentication and ACLs. */
   readonly secure?: boolean;
 }
 
@@ -110,7 +110,7 @@ export interface PlannedCluster extends LocalCluster {
   readonly runBy: number | undefined;
 }
 
-/** Plans a start, or throws if it is not possible. Changes nothing. */
+/** Works out the brokers, ports and paths for `relevo start`, without writing files. Throws if it cannot start. */
 export function planLayout(options: LayoutOptions): PlannedCluster {
   const directory = resolve(options.directory);
   refuseForeign(directory);
@@ -216,7 +216,7 @@ export function isRetired(configFile: string): boolean {
   return config !== undefined && existsSync(retirementFile(config));
 }
 
-/** Reads a broker's configuration. Returns undefined if it is invalid, which the start reports. */
+/** Reads a broker's config file. Returns undefined if it is invalid; starting the broker reports that error. */
 export function configIn(
   configFile: string,
   environment: Environment = {},
@@ -301,15 +301,17 @@ export function writeLayout(
     keepLogShort(broker.logFile);
   }
   amend?.();
-  // This is written last: a running `relevo start` starts the brokers as soon as it sees it.
+  // Update cluster.json only now that the new brokers' config files exist. A running `relevo start`
+  // polls cluster.json, and launches added brokers at once.
   const last = added.at(-1);
   if (last !== undefined) writeDescription(directory, { ...lasting, brokers: last.id, founders });
   if (runBy === undefined) writeFileSync(pidFile(directory), `${process.pid}\n`);
 }
 
 /**
- * Whether a new broker's configuration enables the HTTP API. It must not if a variable may expose
- * the port, as in the container image, or if the other brokers have it off.
+ * Whether to enable the HTTP API for a new broker. It stays off if the existing brokers have it
+ * off, or if an environment variable sets the listen address, which may expose the API to other
+ * hosts.
  */
 function getsApi({ isNew, brokers }: PlannedCluster, environment: Environment): boolean {
   if ((environment['RELEVO_LISTENER_HTTP'] ?? environment['RELEVO_LISTENER_ANY']) !== undefined)
@@ -435,7 +437,7 @@ function keepLogShort(path: string): void {
   if (existsSync(path) && statSync(path).size > LOG_BYTES_KEPT) renameSync(path, `${path}.1`);
 }
 
-/** Returns a broker's configuration file. Its paths are relative to the file, so that it can be moved. */
+/** Returns the text of a broker's config file. Paths are relative, so the cluster's directory can be moved. */
 function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolean): string {
   // Use the cluster's initial size, so that brokers added later get the same topic defaults as the
   // first ones.
@@ -448,8 +450,8 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     'cluster.id': cluster.clusterId,
     'node.id': broker.id,
     'process.roles': 'broker,controller',
-    // A broker added later asks the existing brokers for the quorum, because the initial voters may
-    // be gone.
+    // Only the cluster's original brokers get a static list of quorum voters. Those voters may be
+    // removed later, so an added broker discovers the quorum through the existing brokers.
     ...(broker.id <= size
       ? { 'controller.quorum.voters': voters.join(',') }
       : { 'controller.quorum.bootstrap.servers': others.join(',') }),

@@ -1,4 +1,4 @@
-/** The MQTT listeners of `relevo start`. They are in the brokers' files, so later starts keep them. */
+/** Chooses the MQTT ports for `relevo start`, and saves them in the brokers' config files. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parseHostPort } from '@relevo/base/host-port';
 import { savedText } from '@relevo/base/saved-text';
@@ -10,7 +10,7 @@ export const MQTT_PORT_DEFAULT = 1883;
 
 export interface MqttOptions {
   readonly mqtt?: boolean | undefined;
-  /** The MQTT port of broker 1; the others get the next ones. It replaces the ports that they have. */
+  /** Broker 1's MQTT port. Broker 2 gets this port plus 1, and so on. This overrides their config files. */
   readonly mqttPort?: number | undefined;
 }
 

@@ -36,10 +36,10 @@ export class BrokerProcess {
     this.#logStart = logSize(broker.logFile);
     const log = openSync(broker.logFile, 'a');
     this.#child = spawn(process.execPath, commandLine(host.program, broker, pretty), {
-      // Its own process group: Ctrl-C in the terminal reaches only us, and we stop the brokers in order.
+      // Give the broker its own process group, so that Ctrl-C reaches only this parent process.
       detached: true,
       windowsHide: true,
-      // If we die, the pipe to its stdin closes and the broker stops.
+      // The broker stops when its stdin pipe closes, so it cannot outlive this parent process.
       stdio: ['pipe', pretty ? 'pipe' : log, pretty ? 'pipe' : log],
     });
     closeSync(log);
@@ -64,7 +64,7 @@ export class BrokerProcess {
     return this.#end?.code === EXIT.ok && isRetired(this.broker.configFile);
   }
 
-  /** Resolves when the broker is ready or has left; rejects when it fails or `signal` is aborted. */
+  /** Resolves when the broker is ready, or has exited after a decommission. Rejects on a crash or an abort. */
   async ready(signal: AbortSignal): Promise<void> {
     while (!this.hasLeft && !(await answersReady(this.#httpUrl))) {
       this.checkRunning();
@@ -82,7 +82,7 @@ export class BrokerProcess {
 
   /** Asks the broker to stop, and sends SIGKILL after `waitLimitMs`. Returns whether the process ended without SIGKILL. */
   async stop(waitLimitMs: number): Promise<boolean> {
-    // On Windows every signal kills at once.
+    // On Windows, any signal kills a process at once. Closing its stdin stops the broker cleanly.
     if (process.platform === 'win32') this.#child.stdin?.destroy();
     else this.#child.kill('SIGTERM');
     const waitLimit = new AbortController();
@@ -141,7 +141,7 @@ function show(child: ChildProcess, broker: LocalBroker, host: Host): void {
 /** Asks /readyz; no answer counts as not ready. */
 export function answersReady(url: string): Promise<boolean> {
   return new Promise((resolve) => {
-    // Any certificate will do: the port is on this machine, and gets no secret.
+    // Skip certificate verification: the broker is local, and the request contains no secret.
     const options = { timeout: PROBE_TIMEOUT_MS, agent: false, rejectUnauthorized: false };
     const asked = (url.startsWith('https:') ? requestWithTls : request)(`${url}/readyz`, options);
     asked.once('response', (response) => {
@@ -163,8 +163,8 @@ function logSize(path: string): number {
 }
 
 /**
- * The reason why a broker ended: the lines that are not JSON (its final message on stderr is plain text),
- * or else the errors it logged.
+ * Extracts from a broker's log why it exited. A fatal error is printed as plain text, so this
+ * returns the last non-JSON lines or, if there are none, the last errors among the JSON lines.
  */
 export function lastErrors(log: string): string {
   const lines = log.split('\n').filter((line) => line.trim() !== '');

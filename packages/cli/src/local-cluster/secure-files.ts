@@ -33,7 +33,7 @@ export class SecureFiles {
     this.#folder = join(dataDirectory, 'secure');
   }
 
-  /** Creates what is missing. */
+  /** Creates the admin password and TLS certificates if needed, and writes config files for Kafka clients. */
   async prepare(kafkaAddresses: readonly string[]): Promise<void> {
     mkdirSync(this.#folder, { recursive: true });
     makeSecretFile(this.#path(PASSWORD));
@@ -77,7 +77,7 @@ export class SecureFiles {
     };
   }
 
-  /** The command that lets the CLI in a terminal log in. */
+  /** Returns a shell `export` command that sets the variables with which the CLI logs in as the admin. */
   exportLine(): string {
     return `export RELEVO_CA=${shellWord(this.#path('ca.pem'))} RELEVO_USER=admin RELEVO_PASSWORD_FILE=${shellWord(this.#path(PASSWORD))}`;
   }
@@ -86,7 +86,7 @@ export class SecureFiles {
     return `Log in as admin, with the password in ${this.#path(PASSWORD)}. A browser warns unless it trusts ${this.#path('ca.pem')}.`;
   }
 
-  /** How other clients log in. */
+  /** Returns lines to print that show how the SDK, kcat and Kafka's tools log in to this cluster. */
   instructions(bootstrap: string): string[] {
     const read = (name: string): string =>
       `readFileSync(${JSON.stringify(this.#path(name))}, "utf8")`;
@@ -132,7 +132,7 @@ export class SecureFiles {
   }
 }
 
-/** Java reads properties as Latin-1, with escapes. */
+/** Escapes backslashes and non-ASCII characters for a Java properties file, which is read as Latin-1. */
 const forJava = (line: string): string =>
   line
     .replaceAll('\\', '\\\\')

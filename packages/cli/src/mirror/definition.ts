@@ -27,7 +27,7 @@ export interface DefinitionOptions extends Readonly<Record<string, unknown>> {
   readonly registry?: string | false;
 }
 
-/** Parses a list that may be repeated. A comma in braces or brackets, or after a backslash, is part of a pattern. */
+/** Splits an option's value at commas, except those within a regular expression, as in `a{1,3}`, `[,;]` or `\,`. */
 const commaList = (text: string, before: readonly string[] = []): readonly string[] =>
   [...before, ...(text.match(/(?:\\.|\{[^}]*\}|\[[^\]]*\]|[^,])+/g) ?? [])]
     .map((item) => item.trim())
@@ -75,7 +75,7 @@ export const withDefinitionOptions = (command: Command): Command =>
       quantityBetween(0, 3_600_000, 'ms'),
     );
 
-/** Builds a mirror's changes from the options. Gaps are filled from `stored`, its definition without credentials. */
+/** Builds a mirror's definition from CLI options. When altering a mirror, `stored` supplies omitted values. */
 export async function definitionFrom(
   { env }: Host,
   given: DefinitionOptions,
@@ -95,8 +95,8 @@ export async function definitionFrom(
   if (source && stored?.source?.mechanism && !source.mechanism)
     warnings.push('the source is now read without a SASL login');
 
-  // If an existing mirror has no schema registry, ignore one in the file, which may be given just
-  // for a password.
+  // Do not add a schema registry to an existing mirror just because the --command-config file names
+  // one. The user may have passed that file only to update a password.
   const isFromFile = file?.registry && (stored === undefined || stored.registry !== undefined);
   const known = isFromFile ? [file, stored].find((one) => one?.registry?.url)?.registry : undefined;
   const [address, ...otherUrls] =
@@ -122,7 +122,7 @@ export async function definitionFrom(
   return { parts: { source, registry: isRemoved ? {} : registry, options }, warnings };
 }
 
-/** Adds this command's connection options to the commands that a plan's warnings suggest. */
+/** Some warnings suggest a `relevo` command. This adds the user's connection options, such as --bootstrap, to it. */
 export const withConnection = (
   warnings: readonly string[],
   options: CommandContext['connectionOptions'],

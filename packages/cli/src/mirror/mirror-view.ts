@@ -1,4 +1,7 @@
-/** What `relevo mirror` prints. The arguments must be printable copies, because the source chooses much of their text. */
+/**
+ * Formats the output of `relevo mirror`. Much of the text comes from the source cluster, so callers
+ * must first escape control characters with `printableCopy`.
+ */
 import { COMMAND_MARK } from '@relevo/base/shell-words';
 import type {
   MirroredTopicStatus,
@@ -76,7 +79,7 @@ export function statusText(status: MirrorStatus, style: Style, rowsMax: number =
   ].join('\n');
 }
 
-/** A source that is down gives all topics the same problem, which is named once. */
+/** Lists a mirror's problems. Topics with the same problem, such as an unreachable source, share one line. */
 export function problemsOf({ problems, topics }: MirrorStatus): readonly string[] {
   const ofTopics = [...new Set(topics.map((one) => one.problem))].filter(Boolean).map((problem) => {
     const names = topics.filter((one) => one.problem === problem).map((one) => one.name);

@@ -1,4 +1,4 @@
-/** What the commands that start moves share: their options, and waiting with progress on stderr. */
+/** Common options and progress output for the commands that start partition reassignments. */
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { Admin, ListedMoves, ProgressOptions } from '@relevo/client';
@@ -9,7 +9,7 @@ import { quantityBetween } from '../quantity-options.ts';
 import { durationText } from '../units.ts';
 import { bytesLeft, movesSummary, progressBar, stallLines } from './moves-view.ts';
 
-/** Without a terminal, progress is a new line this often. */
+/** How often a line of progress is printed if the output is not a terminal. */
 export const LINE_EVERY_MS = 5000;
 const DAY_MS = 86_400_000;
 
@@ -66,7 +66,7 @@ export async function withProgress(
   let most = 0;
   let wasStalled = false;
   const onProgress = (listed: ListedMoves): void => {
-    // Finished moves leave the list, so progress is measured by the bytes and moves left.
+    // Measure progress by the remaining work, because finished reassignments are no longer listed.
     const left = bytesLeft(listed) + listed.moves.length + listed.waiting;
     most = Math.max(most, left);
     const line = `${progressBar(most === 0 ? 0 : 1 - left / most)}  ${movesSummary(listed)}`;
@@ -82,7 +82,7 @@ export async function withProgress(
     else if (isDue) out.note(line, ...stalls.slice(0, 1));
   };
   try {
-    // With --json, stderr has only the error.
+    // Show no progress with --json, where stderr is reserved for a JSON error.
     await wait({ signal, ...(!out.json && { onProgress }), ...(timeoutMs && { timeoutMs }) });
   } catch (thrown) {
     if (!signal.aborted) throw thrown;

@@ -26,7 +26,7 @@ export const planSummary = ({ moves, bytes, expectedMs }: MovePlan): string =>
     ? 'nothing to move'
     : `${plural(moves.length, 'move')}, ${bytesText(bytes)} to copy, about ${secondsText(expectedMs)}`;
 
-/** Stalled moves come first, so that they are never cut off. */
+/** Formats the running reassignments as a table. Stalled ones come first, because the table has a row limit. */
 export function movesText(listed: ListedMoves, style: Style): string {
   const rows = listed.moves
     .toSorted((a, b) => Number(b.stalled !== '') - Number(a.stalled !== ''))
@@ -74,7 +74,7 @@ export const decommissionLines = ({ decommissions }: ListedMoves): string[] =>
       `broker ${brokerId} is being decommissioned: ${plural(replicas, 'replica')} left`,
   );
 
-/** One line for each cause: a broker that is down stalls many moves. */
+/** Describes the stalled reassignments and decommissions. Reassignments with the same cause share one line. */
 export function stallLines({ moves, decommissions }: ListedMoves): string[] {
   const byCause = new Map<string, { readonly first: string; others: number }>();
   for (const { topic, partition, stalled } of moves) {

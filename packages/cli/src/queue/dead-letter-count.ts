@@ -1,4 +1,4 @@
-/** Counts the dead letters that a redrive of a queue would send back. */
+/** Counts the records in a share group's dead-letter topic that `relevo queue redrive` would resend. */
 import { printable } from '@relevo/base/printable';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedQueue } from '@relevo/client';

@@ -1,4 +1,4 @@
-/** The schemas in a user's files: schema files, and modules that export typed topics. */
+/** Loads the user's local schemas: from schema files, or from code that exports topic definitions. */
 import { readFile } from 'node:fs/promises';
 import { parse, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
@@ -33,14 +33,14 @@ export interface Candidate {
     readonly name: string;
     readonly to: Candidate | RegisteredSchema;
   }[];
-  /** The topics that are known to use the schema. It is absent if other schemas only refer to this one. */
+  /** The topics known to use this schema. Absent if it was loaded only because another schema references it. */
   uses?: readonly Use[];
 }
 
 export interface Use {
   readonly topic: string;
   readonly part: RecordPart;
-  /** This field and the next three are known only for topics that a module defines. */
+  /** This field and the next three are set only for a schema loaded from the user's code, not a schema file. */
   readonly keyForm?: unknown;
   readonly schemaIdIn?: unknown;
   readonly hasMaps?: boolean | undefined;
@@ -172,7 +172,7 @@ const isObject = (value: unknown): value is Record<string, unknown> =>
 
 const membersOf = (value: unknown): unknown[] => (isObject(value) ? Object.values(value) : []);
 
-/** Checks the shape and not the class, because the user's module has its own copy of the SDK. */
+/** A structural check. `instanceof` would fail, because the user's code imports its own copy of the SDK. */
 const isTopicPart = (value: unknown): value is TopicPart =>
   isObject(value) && isObject(value['schema']) && 'schemaType' in value['schema'];
 

@@ -1,4 +1,4 @@
-/** `schema check --records`: reads what a topic has now, up to the first record that the new schema cannot read. */
+/** `schema check --records`: tests a new schema on a topic's existing records, and stops at the first failure. */
 import { WriterSchemas, type Unframe } from '@relevo/schema/json-records';
 import { comparable, findingText } from '@relevo/schema/schema';
 import type { Finding, Payload, PayloadError, Schema, SchemaSource } from '@relevo/schema/schema';
@@ -82,8 +82,9 @@ export async function checkRecords(
 type JsonCheck = (payload: Payload, writer: SchemaSource | undefined) => Finding | undefined;
 
 /**
- * Returns the check for JSON records. A module's schema reads them itself, as in the application,
- * because it drops unknown fields and can have rules that its JSON Schema lacks.
+ * Returns a function that validates a JSON record. A schema defined in the user's code is run
+ * directly, because its generated JSON Schema may omit custom rules, or treat unknown fields
+ * differently.
  */
 function jsonCheckOf(schema: Schema, { reader }: Use): JsonCheck {
   if (reader === undefined) return (payload) => schema.check(payload);
@@ -118,6 +119,6 @@ function findingIn(
   }
 }
 
-/** Checks the shape and not the class, because the user's module has its own copy of the SDK. */
+/** A structural check. `instanceof` would fail, because the user's code imports its own copy of the SDK. */
 const isPayloadError = (thrown: unknown): thrown is PayloadError =>
   thrown instanceof Error && 'finding' in thrown;

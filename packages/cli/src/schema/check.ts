@@ -30,7 +30,7 @@ interface Verdict extends Partial<Pick<SubjectVersion, 'version' | 'id'>> {
   readonly compatibility?: string;
   readonly errors: string[];
   readonly warnings: readonly string[];
-  /** How many records were read with the schema. */
+  /** How many of the topic's records were tested against the schema, with --records. */
   records?: number;
 }
 
@@ -54,9 +54,9 @@ export async function registerSchemas(
   if (!allPass(verdicts, options)) context.out.note('nothing was registered');
   else
     for (const [candidate, verdict] of verdicts) {
-      // A JSON schema generated from code counts as unchanged even if its descriptions or patterns
-      // differ, so register it again. Do not do so for keys: a new schema id would change their
-      // bytes.
+      // For a JSON Schema generated from code, the status `unchanged` ignores edits to descriptions
+      // and patterns. Register it anyway, to store such edits. Key schemas are excluded, because a
+      // new schema id would change the serialized keys.
       const mayRenew =
         candidate.type === 'JSON' &&
         isDerived(candidate.text) &&
@@ -92,8 +92,8 @@ async function verdictsOn(
       const parse = (): Schema => parseSchema(type, sourceOf(candidate), { strict: true });
       const schema = parseImported(type, sourceOf(candidate));
       const verdict = await verdictOn(schemas, requestOf(candidate, verdicts), parse);
-      // --existing fails for a new subject, unless it is only referenced: a new version may add
-      // such a reference.
+      // With --existing, the subject must already be registered. Schemas that are only referenced
+      // by other schemas are exempt, because a new version may add a new reference.
       if (options.existing === true && verdict.status === 'new' && uses !== undefined)
         verdict.errors.push('there is no version to compare with: check the name and the cluster');
       for (const use of (options.records === true && uses) || []) {
@@ -123,7 +123,8 @@ async function verdictOn(
   const { subject, references = [] } = request;
   const isResolved = references.every(({ version }) => version > 0);
   const unlessUnknown = (error: unknown): undefined => {
-    // If the schema is invalid, that is the verdict, whatever the broker has answered.
+    // Parse the schema locally first, so that a parse error is reported instead of the broker's
+    // error.
     parseStrictly();
     return unlessNotFound(error);
   };
@@ -181,7 +182,7 @@ async function compareHere(
   return { compatibility, incompatibilities, warnings };
 }
 
-/** A reference that is not registered yet has the version 0. */
+/** Builds the registry request for a schema. References to schemas that are not registered yet get version 0. */
 const requestOf = (
   { subject, type, text, references }: Candidate,
   verdicts: Verdicts,

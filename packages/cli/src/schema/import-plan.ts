@@ -13,7 +13,7 @@ import type { SchemaSource, SchemaType } from '@relevo/schema/schema';
 const NUMBER_MAX = 2 ** 31 - 1;
 
 export interface ImportPlan {
-  /** `additions` and `deletions` are each in an order in which they can be carried out. */
+  /** The schema versions to register, in the order in which to register them. */
   readonly additions: readonly NewVersion[];
   readonly deletions: readonly RemoteVersion[];
   readonly problems: readonly string[];
@@ -74,7 +74,7 @@ export async function planImport(
     }
   }
   const changed = new Set([...additions, ...deletions].map(({ subject }) => subject));
-  // Reading a subject's settings makes the broker validate its name.
+  // These calls only validate the subject names: the broker rejects a request with an invalid one.
   for (const subject of changed) await schemas.settings(subject);
   for (const context of new Set([...changed].map(contextOf)))
     if ((await schemas.settings(context)).mode === 'READONLY_OVERRIDE')
@@ -100,7 +100,7 @@ function checkLimits(
     throw new SchemaError(`with its metadata and rules it has more than ${SCHEMA_BYTES_MAX} bytes`);
 }
 
-/** Throws a `SchemaError` if the id or the GUID has another meaning here. */
+/** Throws a `SchemaError` if this cluster already uses an imported schema's id or GUID for a different schema. */
 async function checkId(
   schemas: SchemasAdmin,
   { id, guid, subject }: RemoteVersion,

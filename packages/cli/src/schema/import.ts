@@ -1,6 +1,7 @@
 /**
- * `schema import`. It keeps no state: each run compares both registries, and makes the changes that are left. Subjects are
- * in the mode IMPORT while they change, and get the source's settings at the end.
+ * `schema import`: copies schemas from another registry. Each run copies only what is still
+ * missing. A subject is in IMPORT mode during the copy, and then gets its settings from the source
+ * registry.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { SchemasAdmin, SubjectSettings } from '@relevo/client';
@@ -95,9 +96,9 @@ const matches = (patterns: readonly string[], name: string): boolean =>
   );
 
 /**
- * Returns the settings to import: first those of subjects, then the defaults of schema contexts.
- * Contexts in `kept` keep their local defaults, so the source's defaults are set on each of their
- * imported subjects instead.
+ * Returns the registry settings to import, by subject or by schema context (namespace). The
+ * defaults of the contexts in `kept` must not be overwritten. So where the source registry's
+ * defaults differ, they are set on each imported subject instead.
  */
 function settingsFor(
   { defaults, subjects }: RemoteRegistry,

@@ -1,11 +1,11 @@
-/** Chooses how a new subject's keys are serialized, as a typed producer would at its first send. */
+/** Chooses how record keys are serialized under a new key schema, in the same way as the SDK's producer does. */
 import { RelevoError } from '@relevo/client';
 import type { Admin } from '@relevo/client';
 import { firstKeyMetadata, hasKeyForms } from '@relevo/client/internal';
 import type { SchemaSource } from '@relevo/schema/schema';
 import type { Candidate } from './candidates.ts';
 
-/** A map in the text of Avro or Protobuf. */
+/** Matches the declaration of a map type in an Avro or Protobuf schema. */
 const MAP = /"type"\s*:\s*"map"|\bmap\s*</;
 
 export async function keyMetadataOf(
@@ -31,8 +31,8 @@ async function isEmpty(admin: Admin, topic: string): Promise<boolean> {
     return (await admin.listOffsets({ topic })).every(({ offset }) => offset === 0);
   } catch (error) {
     if (!(error instanceof RelevoError)) throw error;
-    // A missing topic is empty. After any other error, such as a missing ACL, assume that it has
-    // records.
+    // A topic that does not exist counts as empty. After any other error, such as denied access,
+    // assume that the topic has records.
     return error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
   }
 }

@@ -1,4 +1,4 @@
-/** GET requests to another registry, with the login from the command line. */
+/** An HTTP client that reads from an external schema registry, with credentials from the command line. */
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import type { RegistryAnswer } from '@relevo/domain/registry-get';

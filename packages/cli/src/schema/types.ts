@@ -1,4 +1,7 @@
-/** `schema types`. The module has no ids, versions or times, so all clusters with the same schemas give the same text. */
+/**
+ * `schema types`: generates TypeScript types from registered schemas. The output has no schema ids,
+ * versions or timestamps, so it is identical for all clusters with the same schemas.
+ */
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';

@@ -1,10 +1,14 @@
-/** Tells an operator which queues a change of rights concerns, because they write dead letters long after they were set up. */
+/**
+ * Tells the operator which share groups (queues) an ACL change affects. A share group writes to its
+ * dead-letter topic with the permissions of the user who configured it, which is easy to overlook.
+ */
 import { coversAction, coversName } from '@relevo/base/rights';
 import type { Acl, DeadLetterRight, SecurityAdmin } from '@relevo/client';
 
 /**
- * Call this before an ACL change, and the returned function after it. That lists the queues that
- * may no longer write dead letters, and those that still write to a topic of `rules`.
+ * Call this before an ACL change, and call the returned function afterwards. That function lists
+ * the share groups that have lost write access to their dead-letter topic, and those that still
+ * have it although the ACLs in `rules` cover that topic.
  */
 export async function watchQueues(
   security: SecurityAdmin,

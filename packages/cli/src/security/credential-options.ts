@@ -6,7 +6,7 @@ export const MECHANISMS = ['scram-sha-256', 'scram-sha-512', 'plain', 'oauthbear
 export const FILE_SETTINGS = ['ca', 'tls-cert', 'tls-key', 'password-file', 'token-file'] as const;
 type Name = (typeof FILE_SETTINGS)[number] | 'tls' | 'user' | 'mechanism' | 'password' | 'token';
 
-/** TLS and login settings by option name. `password` and `token` have no option, as arguments are visible. */
+/** TLS and login settings. `password` and `token` are not CLI options, because `ps` would reveal them. */
 export type CredentialSettings = { readonly [Key in Name | 'profile']?: string | undefined };
 
 const OPTIONS: Readonly<Record<string, string>> = {
@@ -29,7 +29,7 @@ export function withCredentialOptions(command: Command): Command {
   return command;
 }
 
-/** What the command line says about the connection, by the long names of the options. */
+/** Returns the --bootstrap, --profile, TLS and login options that the user has typed, keyed by long name. */
 export const connectionOptions = (command: Command): Readonly<Record<string, string>> =>
   Object.fromEntries(
     command.options

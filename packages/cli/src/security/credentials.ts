@@ -36,7 +36,7 @@ export async function securityFrom(
   return { tls, sasl };
 }
 
-/** The timeout allows for TLS and a login, which take up to seven round trips. A refusal fails at once. */
+/** The timeout for connecting. It is long, because TLS and SASL together take up to seven round trips. */
 export const CONNECT_TIMEOUT_MS = 15_000;
 
 /** Returns a transport for calls to specific brokers. It logs nothing, because commands report the failures. */
@@ -50,7 +50,7 @@ export async function dialerWith(security: ConnectionSecurity): Promise<ClientPo
   }).transport;
 }
 
-/** Reads credentials from the environment; empty means unset. RELEVO_PASSWORD applies to any user. */
+/** Reads TLS and login settings from the environment. RELEVO_PASSWORD also applies to a user from --user. */
 export const credentialVariables = (env: Environment): Sources => [
   { password: env['RELEVO_PASSWORD'] },
   {
@@ -70,7 +70,7 @@ const firstWith = (
   ...names: readonly (keyof CredentialSettings)[]
 ): CredentialSettings | undefined => sources.find((source) => names.some((name) => source[name]));
 
-/** Returns the TLS options that the sources give, or undefined for plaintext. */
+/** Builds the TLS options from CLI options, environment and profile (`sources`). Undefined means plaintext. */
 export function tlsFrom(sources: Sources, env: Environment): ConnectionOptions | undefined {
   const deciding = firstWith(sources, 'tls', 'ca', 'tls-cert', 'tls-key');
   const wanted = deciding?.tls?.trim() || String(deciding !== undefined);

@@ -167,7 +167,7 @@ const TASKS: Readonly<Record<string, string>> = {
   'read:mqttTopic': 'mqtt-subscribe',
 };
 
-/** A command for exactly these rights, in the cluster of the running command. */
+/** Formats a `relevo acl` command for the user to copy. It includes the current connection options. */
 export function aclCommandLine(
   { connectionOptions }: CommandContext,
   verb: string,
@@ -183,7 +183,7 @@ export function aclCommandLine(
   ].join(' ');
 }
 
-/** Returns the quoted options with which a printed command reaches the same cluster. */
+/** Formats connection options, such as --bootstrap, as shell arguments for a command that the CLI suggests. */
 export const connectionWords = ({
   tls,
   ...connection

@@ -34,9 +34,9 @@ export function checkExists(id: string, topics: readonly string[]): void {
 }
 
 /**
- * Finds the topics that are named like the application's internal topics. Those that its stored
- * topology does not list are `lookalikes`. The topology alone is not trusted, because it could list
- * any topic.
+ * Finds a stream application's internal topics (`own`). A topic must both follow the naming pattern
+ * and be listed in the application's stored topology, if there is one. Topics that only follow the
+ * pattern are returned as `lookalikes`.
  */
 export function internalTopicsOf(
   id: string,

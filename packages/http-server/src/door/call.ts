@@ -51,7 +51,7 @@ export interface Call {
   readonly body: Uint8Array;
   /** Aborted when the client disconnects, loses its login or a right, or the broker stops. */
   readonly signal: AbortSignal;
-  /** Reserves fetch memory for the records of the response, until it is sent. */
+  /** Counts the response's records against the broker's memory limit for fetches, until the response is sent. */
   readonly reservation: Reservation;
 }
 

@@ -1,4 +1,4 @@
-/** Serves the web console's files. Any other path is a view of the console, and gets index.html. */
+/** Serves the web console's static files. Other paths get index.html, because the console is a single-page app. */
 import { extname } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import type { FastifyReply } from 'fastify';

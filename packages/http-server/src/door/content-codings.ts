@@ -57,8 +57,8 @@ export async function decompress(
 }
 
 /**
- * Decompresses gzip, deflate or Brotli. Unlike the codecs for batches, it refuses bytes after the
- * end of the compressed data, because they may be records that would be lost.
+ * Decompresses gzip, deflate or Brotli. Throws if more bytes follow the compressed data, because
+ * ignoring them could silently drop records.
  */
 async function withZlib(
   coding: Exclude<ContentCoding, 'zstd'>,

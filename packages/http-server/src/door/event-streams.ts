@@ -50,7 +50,8 @@ export class EventStreams {
         reservation.set(pageBytes + 2 * bytes.length);
         reservation.stalled(() => raw.destroy());
         if (!hasRoom) await once(raw, 'drain', { signal });
-        // Yield even without a quota delay: a socket can drain without a turn of the event loop.
+        // Yield even if `waitMs` is 0. Otherwise a fast client could make this loop starve other
+        // work.
         await sleepOrYield(timers, waitMs);
         reservation.resumed();
         reservation.set(pageBytes);

@@ -49,8 +49,8 @@ export async function createApp(
 ): Promise<HttpHandler> {
   const refuse = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
     const problem = problemOf(error, deps.logger);
-    // The challenge is `Bearer`, because with `Basic` a browser would ask for a password, and then
-    // add it to the requests of any page.
+    // Ask for `Bearer` authentication, not `Basic`. Browsers cache Basic credentials, and attach
+    // them even to requests that other web sites make to this broker (CSRF).
     if (problem.status === 401) void reply.header('www-authenticate', 'Bearer realm="relevo"');
     if (problem.retriable) void reply.header('retry-after', 1);
     void reply

@@ -22,8 +22,9 @@ export type BodyFormat = 'json' | 'lines' | 'raw';
 
 export interface SentRecord extends UnencodedRecord {
   /**
-   * The record's `topic` field, used to warn if it differs from the URL. Undefined if the record
-   * also has an `offset`, which shows that `topic` only says where it was read from.
+   * The `topic` field of a posted record, used to warn if it differs from the topic in the URL. It
+   * is ignored if the record has an `offset`: the client is then copying a record from another
+   * topic.
    */
   readonly wantedTopic?: unknown;
 }
@@ -155,8 +156,9 @@ function converted(
 }
 
 /**
- * Tells whether a record's key or value (`part`) was sent as a string or as bytes. Also removes the
- * fields that schema decoding has added, so that records that were read can be written back.
+ * Returns whether a posted record's key or value (`part`) is a string or raw bytes; undefined means
+ * other JSON. Also deletes output-only fields such as `valueSchema`, so that clients can post
+ * records exactly as they have read them.
  */
 function takeForm(fields: Record<string, unknown>, part: string): 'string' | 'bytes' | undefined {
   const isBytes = fields[`${part}Encoding`] === 'base64' || `${part}Error` in fields;

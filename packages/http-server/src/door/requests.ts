@@ -1,8 +1,8 @@
 /**
- * The steps of an HTTP request. Each request is registered as a session, so revoking its login or a
- * right ends its long poll or event stream.
+ * The steps of an HTTP request. A long poll or event stream is ended if its client's credentials or
+ * permissions are revoked.
  *
- *     log in ──> wait for the quota ──> read the body ──> wait for the thread ──> check the input ──> handler ──> answer
+ *     authenticate ──> wait for quota ──> read body ──> wait for CPU time ──> validate ──> handle ──> respond
  */
 import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
@@ -33,7 +33,7 @@ import { whenClosed } from './when-closed.ts';
 
 /** The longest wait for a byte quota. A request that would have to wait longer is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
-/** The routes for operators, which work while the cluster waits for its restore. */
+/** Matches the admin routes that stay available while the cluster is waiting to be restored from a backup. */
 const BEFORE_RESTORE = /^\/v1\/(backups|cluster|security|session)\b/;
 
 export type AnyHandler = (

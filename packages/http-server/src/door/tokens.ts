@@ -113,9 +113,8 @@ export const SEARCH_CURSOR: Token<{
   readonly topicId: string;
   readonly covered: readonly Covered[];
   /**
-   * Offset ranges that the record search has skipped. Partitions skipped as `unavailable` are not
-   * among the searched ranges (`covered`) yet; they will be searched from the original start
-   * position (`from`).
+   * The offset ranges that the search has skipped so far. A partition that was unavailable from the
+   * beginning is tried again by the next request, from the search's start position `from`.
    */
   readonly skipped: readonly Skipped[];
   readonly from: string;

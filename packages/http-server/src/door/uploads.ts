@@ -1,7 +1,7 @@
 /**
- * Back-pressure for large writes. An HTTP client opens another connection for each request, so pausing a connection
- * does not slow it. Instead, a large body stays in its socket until it has its turn, and all such bodies together count
- * as one heavy producer at the `ProducerGate`.
+ * Back-pressure for large HTTP produce requests. Pausing a connection does not slow an HTTP client,
+ * which just opens another. Instead, large request bodies wait in a queue before they are read from
+ * their sockets, and that whole queue is paused like a single high-volume producer.
  */
 import { ApiError } from '@relevo/base/errors';
 import { FairQueue } from '@relevo/base/fair-queue';

@@ -1,7 +1,7 @@
 /**
- * Keeps the recent traffic and events of the cluster in the memory of each broker. Every broker
- * streams its data to every other one. A stream begins with the history that a restarted receiver
- * has missed, and the time at which it breaks tells when the sender died.
+ * Keeps the cluster's recent traffic statistics and events in memory. Each broker streams its data
+ * to all others, starting with its history, so that a restarted broker catches up. When a stream
+ * breaks, the receiver notes that time as the moment when the sender went down.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -46,8 +46,8 @@ export class Activity implements Component {
   readonly #receivers = new Set<MessageStream<Report>>();
   #timer: TimerHandle | undefined;
   /**
-   * Whether this broker had caught up with the metadata at the last check. Until then, changes are
-   * old ones that it replays, and make no events.
+   * Whether this broker has finished replaying the metadata log after its start. The changes that
+   * it replays are old, so they must not be recorded as new cluster events.
    */
   #wasInformed = false;
 

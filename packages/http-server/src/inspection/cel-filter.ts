@@ -1,7 +1,7 @@
 /**
- * Filters in the Common Expression Language. It is interpreted, and reaches nothing but the record. Its cost
- * is bounded in two ways: a watchdog ends a slow expression, and macros cannot be nested or chained so deeply that
- * they double a text again and again.
+ * Record filters in the Common Expression Language (CEL). An expression can access only the record.
+ * A timeout bounds its CPU time. Limits on `+` and on macros such as `map` bound its memory,
+ * because they could otherwise grow a string exponentially.
  */
 import { Script, createContext } from 'node:vm';
 import { celEnv, isCelError, parse, plan } from '@bufbuild/cel';
@@ -58,7 +58,7 @@ export function compileCel(source: string): CelFilter {
     if (additionsIn(tree.expr, 0) > ADDITIONS_MAX)
       throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
     markJsonDivisions(tree.expr);
-    // `TopicPatterns` caches regular expressions, which the library would compile for each record.
+    // `TopicPatterns` serves as a regex cache: the CEL library would recompile for each record.
     return plan(celEnv({ funcs: ARITHMETIC, re2: new TopicPatterns() }), tree);
   });
   const matches: CelFilter['matches'] = (record) => {

@@ -1,6 +1,7 @@
 /**
- * JSON in CEL. A number is a double, as CEL defines it, unless it is an integer that a double would round: that is an int.
- * JSON has only one kind of number, so arithmetic mixes the types, which standard CEL refuses.
+ * Converts JSON to values of the Common Expression Language (CEL). Numbers become doubles, except
+ * that integers too large for an exact double become ints. So this file also defines arithmetic
+ * between ints and doubles, which standard CEL lacks.
  */
 import { CelScalar, celFunc, celMap, isCelUint } from '@bufbuild/cel';
 import type { CelFunc, CelInput, CelUint, parse } from '@bufbuild/cel';
@@ -100,7 +101,7 @@ const isExact = (value: Numeric): boolean =>
 
 function calculate({ rounded, exact }: Operator, a: Numeric, b: Numeric): Numeric {
   const result = isExact(a) && isExact(b) ? exact(BigInt(a), BigInt(b)) : undefined;
-  // Exact integers are limited to the range of doubles, which bounds the cost of multiplying them.
+  // Use floating point if a result exceeds Number.MAX_VALUE, so that bigints cannot grow unbounded.
   if (result === undefined || !Number.isFinite(Number(result)))
     return rounded(Number(a), Number(b));
   const hasDouble = typeof a === 'number' || typeof b === 'number';

@@ -1,4 +1,4 @@
-/** The services with which people look into a cluster. */
+/** Creates the services behind the HTTP API's inspection features, such as record search and traffic statistics. */
 import { Activity } from './activity.ts';
 import type { ActivityDeps } from './activity.ts';
 import { DeadLetterCounts } from './dead-letter-counts.ts';

@@ -37,8 +37,9 @@ export interface DeadLetterCount {
 
 interface Tally {
   /**
-   * The cache validator: the offset at which counting began, and which dead letters were marked as
-   * handled then, as text. The cached count is used only while both stay the same.
+   * A fingerprint of the count's inputs: its start offset, and which dead-letter records were
+   * already resent or discarded. The cached count is valid only while this fingerprint stays the
+   * same.
    */
   readonly basis: string;
   readonly expiresMs: number;
@@ -62,7 +63,7 @@ export class DeadLetterCounts {
     this.#deps = deps;
   }
 
-  /** Counts the waiting dead letters, by queue. Queues without a dead-letter topic are left out. */
+  /** Counts, for each share group with a dead-letter topic, the records there not yet resent or discarded. */
   async of(
     caller: Caller,
     queues: readonly string[],

@@ -1,4 +1,4 @@
-/** Summarizes and lists the dead letters in a topic, and finds those of one record. */
+/** Lists and summarizes the records in a dead-letter topic, and looks them up by the original record that failed. */
 import type { Clock } from '@relevo/base/ports';
 import { deadLetterIn, errorIdOf } from '@relevo/client-core/work/dead-letter';
 import type { DeadLetter } from '@relevo/client-core/work/dead-letter';
@@ -238,8 +238,8 @@ export class DeadLetters {
   }
 
   /**
-   * Calls `see` for each dead letter, until it returns false or the time is over. Returns the first
-   * scan that has not reached its end.
+   * Calls `see` for each dead-letter record in the offset ranges `scans`, until `see` returns false
+   * or time runs out. Returns the first range that was not read to its end, if any.
    */
   async #each(
     scans: readonly Scan[],

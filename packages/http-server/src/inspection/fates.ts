@@ -32,8 +32,8 @@ export interface FateRequest {
 export interface Fate {
   readonly record: ConsumedRecord;
   /**
-   * The record's transaction, if it has one. The state is `unknown` if an earlier transaction is
-   * still open, and hides the outcome.
+   * The record's transaction, if it has one. Its state is `unknown` if an earlier open transaction
+   * holds the last stable offset below this record.
    */
   readonly transaction:
     | {

@@ -33,8 +33,8 @@ export function hasField(
 }
 
 /**
- * Whether the JSON has the value `wanted` at `path`. Each name in `path` ends with a dot, and may
- * contain dots itself. Any item of an array may match.
+ * Whether the JSON has the value `wanted` at `path`, which ends with a dot. For example, `a.b.`
+ * matches in both `{"a":{"b":1}}` and `{"a.b":1}`. In an array, any item may match.
  */
 function contains(node: Json, path: string, wanted: string): boolean {
   if (Array.isArray(node)) return node.some((item) => contains(item, path, wanted));

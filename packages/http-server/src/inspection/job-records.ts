@@ -9,7 +9,7 @@ import type { Scanner } from './scanner.ts';
 const READ_BYTES = 256 * 1024;
 const READ_MS = 1_500;
 
-/** Yields the records at the sorted `offsets`, except those that are deleted or not reached in time. */
+/** Yields a partition's records at the sorted `offsets`. Skips deleted records, and stops after a time limit. */
 export async function* jobRecords(
   { scanner, clock }: { readonly scanner: Scanner; readonly clock: Clock },
   at: PartitionAddress,

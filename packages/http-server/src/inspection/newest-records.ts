@@ -26,8 +26,8 @@ const WINDOW_OFFSETS = { first: 8, max: 16_384 };
 const PARALLEL_READS = 16;
 const BUDGET_MS = 5_000;
 /**
- * A search for records before a time also reads this many offsets past the first record that
- * reaches that time, because timestamps may be out of order.
+ * To list the records before a time T, reading goes backwards from this many offsets after the
+ * first record at or after T. Timestamps can be out of order, so older records may follow that one.
  */
 const LATE_OFFSETS = 2_000;
 
@@ -218,9 +218,9 @@ function putBack(tail: Tail): void {
 }
 
 /**
- * Returns the partitions that can contribute to this page of newest records. Takes partitions in
- * the order of their newest buffered record, until one record from each would fill the page. The
- * remaining partitions drop their buffered records.
+ * Frees the buffered records of partitions that cannot appear on this page, and returns the other
+ * partitions. A partition cannot appear if the page would already be filled by taking one record
+ * from each partition that has a newer one.
  */
 function thoseThatFit(tails: Tail[]): Tail[] {
   let bytes = 0;

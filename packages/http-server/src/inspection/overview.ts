@@ -80,7 +80,7 @@ export class Overview {
     );
   }
 
-  /** Returns the mirror that makes a topic read-only. The caller has checked the right to describe the topic. */
+  /** If a topic is a read-only copy from another cluster, returns its mirror's name. Does no authorization. */
   mirrorOf({ id }: { readonly id: Uuid }): string | undefined {
     return readOnlyTopic(this.#deps.image(), id)?.mirror || undefined;
   }
@@ -95,8 +95,8 @@ export class Overview {
     const isVisible = ([topic]: TopicLogs): boolean =>
       access.allows(caller, 'listOffsets', 'topic', topic);
     const { answers } = await this.#logs(topics);
-    // Wait for a time slice. Many callers may resume here at once, and together they would block
-    // the event loop.
+    // Wait for this client's turn on the event loop. Many requests can share the query above, and
+    // processing its result for all of them at once would block other work.
     await this.#deps.threadBudget.turn(caller, 'overview of logs');
     const brokers = new Map([...answers].map(([id, all]) => [id, new Map(all.filter(isVisible))]));
     return (topic, partition, broker) => {
@@ -146,10 +146,7 @@ export class Overview {
     );
   }
 
-  /**
-   * Returns the committed offsets of all groups in a topic. For other services: no right is
-   * checked.
-   */
+  /** Returns the committed offsets of all groups in a topic. Does no authorization. */
   async offsetsIn(
     topic: string,
   ): Promise<{ readonly offsets: readonly GroupOffset[]; readonly isComplete: boolean }> {

@@ -95,12 +95,12 @@ function typedKeyContaining(text = ''): Test {
 }
 
 /**
- * Folds case for a substring search. Both lower-case forms of Σ become one, because the form
- * depends on the place in a word, which a substring does not show.
+ * Lower-cases text for a case-insensitive search. Greek Σ becomes ς at the end of a word and σ
+ * elsewhere, so ς is replaced with σ to let a part of a word match.
  */
 const folded = (text: string): string => text.toLowerCase().replaceAll('ς', 'σ');
 
-/** Resolves JSON's escapes between double quotes. The rest need not be JSON: it may have a schema id or a log prefix. */
+/** Decodes JSON escapes such as `\u00e9` inside double-quoted strings. The text as a whole need not be JSON. */
 function unescaped(text: string): string {
   let isQuoted = false;
   return text.replace(QUOTE_OR_ESCAPE, (token) => {

@@ -1,6 +1,6 @@
 /**
- * Reads redrive positions: committed offsets in a dead-letter topic that record which dead letters
- * were sent back or discarded, and so which still wait.
+ * A redrive resends records from a dead-letter topic, and stores its progress as committed offsets.
+ * This file reads those offsets, to tell which records are not yet resent or discarded.
  */
 import { ApiError } from '@relevo/base/errors';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
@@ -60,9 +60,9 @@ export async function backlogsOf(
 }
 
 /**
- * Returns a notice for the user if an open transaction has kept a scan of a dead-letter partition
- * from reaching the high watermark. `written` has the high watermarks, which must have been read
- * before the scans were created.
+ * Returns a notice for the user if a scan of a dead-letter partition ends early because of an open
+ * transaction. `written` has the high watermarks. Read them before creating the scans, or newly
+ * appended records would be mistaken for an open transaction.
  */
 export function whatIsHidden(
   scans: readonly Scan[],

@@ -39,7 +39,7 @@ export interface Selection {
   readonly letters?: readonly { readonly partition: number; readonly offset: number }[] | undefined;
 }
 
-/** The jobs that one step of a redrive sends back, by the topic that they came from. */
+/** One batch of dead-letter records to resend, keyed by the topic that they originally came from. */
 export type Step = ReadonlyMap<string, readonly PlainRecord[]>;
 
 export function errorFilterOf({
@@ -59,12 +59,12 @@ export class RedriveSteps {
   readonly #filter: ErrorFilter | undefined;
   readonly #offsets: readonly number[] | undefined;
   /**
-   * The offset of the first dead letter that this redrive has left unhandled, because it was not
-   * selected. The stored offset below which all letters count as handled must not pass it.
+   * The offset of the first dead-letter record that was skipped instead of resent. The committed
+   * offset must not advance past it, so that the record can still be resent later.
    */
   #firstLeft: number | undefined;
   readonly #targets: RedriveTargets;
-  /** Whether a dead letter that matches the filter was not resent. If so, the filter must not be marked as done. */
+  /** Whether a dead-letter record was selected for resending, but could not be sent to its original topic. */
   #hasWithheld = false;
 
   constructor(backlog: Backlog, selection: Selection, targets: RedriveTargets) {
@@ -115,9 +115,9 @@ export class RedriveSteps {
     };
     if (this.#firstLeft !== undefined) scan.to = this.#nextCandidate(scan.to);
     await scanner.scan(scan, { untilMs, visit });
-    // Mark the redriven dead letters as handled. If they are few, store their offsets; if many,
-    // store the error filter that selected them. An unfinished scan always stores the filter, with
-    // the offset where the next request continues.
+    // Store which dead-letter records were resent. A few are stored as a list of offsets. If there
+    // are many, or the scan is unfinished, store "all records that match this filter, up to offset
+    // N" instead.
     if (
       filter !== undefined &&
       !this.#hasWithheld &&

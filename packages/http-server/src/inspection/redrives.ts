@@ -47,7 +47,7 @@ const TRANSACTION_MS = 30_000;
 
 export interface Redrive extends Selection {
   readonly topic: string;
-  /** Further topics that letters may go to, beside those that the group reads. */
+  /** Dead-letter records are resent only to topics that the group consumes, or that are listed here. */
   readonly to?: readonly string[] | undefined;
   readonly discards?: boolean;
   readonly limit?: number | undefined;
@@ -76,7 +76,7 @@ export interface RedrivesDeps extends RetryDeps {
 
 export class Redrives {
   readonly #deps: RedrivesDeps;
-  /** The outcome of the latest redrive for each transactional id. The next redrive waits for it. */
+  /** The latest redrive (resend of dead letters) per transactional id. The next one waits for this promise. */
   readonly #latest = new Map<string, Promise<unknown>>();
   readonly #commitPosition: (commit: CommitInTransaction) => Promise<readonly OffsetRefusal[]>;
 
@@ -205,7 +205,7 @@ export class Redrives {
         const { hasMarks } = backlog.position;
         const limit = Math.min(left, write ? STEP_RECORDS : Infinity);
         const step = await steps.next(scanner, { limit, untilMs });
-        // Commit no progress for a finished scan that has found no dead letters. Otherwise a
+        // Skip the transaction if there is nothing to resend and no progress to save. Otherwise a
         // request with a mistyped group name would leave a committed offset behind.
         if (step.size > 0 || !steps.isDone || hasMarks) await write?.(step, backlog);
         for (const { length } of step.values()) left -= length;

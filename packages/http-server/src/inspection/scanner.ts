@@ -21,7 +21,10 @@ import { merged, skip } from '../stateless/skipped.ts';
 
 const READ_BYTES = 512 * 1024;
 const SLICE_MS = 10;
-/** Scans pause in proportion to each step's duration, capped at this value: a longer step was mostly waiting. */
+/**
+ * A scan is throttled by pausing in proportion to the duration of each read or decode. At most this
+ * much of that duration counts, because a longer one was mostly spent waiting, not using the CPU.
+ */
 const COUNTED_MS_MAX = 10 * SLICE_MS;
 /**
  * How long scans pause after each time slice, as a multiple of the slice's duration. `busy` applies
@@ -51,13 +54,13 @@ export interface Visitor {
   readonly visit: (record: ConsumedRecord) => boolean;
   readonly onSkipped?: (parts: readonly Skipped[]) => void;
   /**
-   * Converts records before they are passed to `visit`. It returns as many of the first records as
-   * it can convert in `budgetMs`, and at least one. The `guard` callback cannot interrupt it.
+   * An optional hook that converts records, for example by schema decoding, before the scan visits
+   * them. It may stop after `budgetMs` and return only the first records, but at least one.
    */
   readonly prepare?:
     | ((records: readonly ConsumedRecord[], budgetMs: number) => Promise<readonly ConsumedRecord[]>)
     | undefined;
-  /** Wraps each time slice of `visit` calls, so that it can interrupt one that takes too long. */
+  /** Runs `slice`, a synchronous series of `visit` calls, and may abort it by throwing if it takes too long. */
   readonly guard?: ((slice: () => void) => void) | undefined;
 }
 
@@ -68,10 +71,7 @@ interface Decoded {
   readonly skipped: readonly Skipped[];
 }
 
-/**
- * Thrown when a visitor's `guard` has interrupted a time slice of a scan, whose results are then
- * void.
- */
+/** Thrown when a scan's record filter was aborted for running too long. Its partial results are invalid. */
 export class Interrupted extends ApiError {}
 
 export interface ScannerDeps extends BatchDecoderDeps {
@@ -131,10 +131,7 @@ export class Scanner {
       : { topicId, partition, kind: 'records', batches: new Uint8Array(), aborted: [] };
   }
 
-  /**
-   * Reads and decodes the next batches from `scan.to`, without the throttling of `inTurn`. The
-   * records may go beyond the scan's end.
-   */
+  /** Reads and decodes a scan's next batches, without throttling. They may extend past the scan's end offset. */
   async next(scan: Scan): Promise<Decoded> {
     return this.#decodeNext(scan, await this.#readNext(scan));
   }
@@ -155,8 +152,8 @@ export class Scanner {
   }
 
   /**
-   * Decodes the records from the offset `from` on, and lists the aborted ranges before `end` as
-   * skipped. Rejects if the first batch is damaged.
+   * Decodes the records from the offset `from` on. Offset ranges of aborted transactions below
+   * `end` are returned as `skipped`. Rejects if the first batch is corrupt.
    */
   async decode(fetched: FetchedBatches, from: number, end: number = Infinity): Promise<Decoded> {
     const { batches, damage } = await this.#decoder.decode(fetched, from);
@@ -196,8 +193,8 @@ export class Scanner {
     { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: Visitor,
   ): Promise<boolean> {
     const { clock } = this.#deps;
-    // Limit the throttling pause by the bytes read: waiting for a slow leader costs this broker no
-    // CPU time.
+    // Scans pause after each read to limit their CPU use. Cap that pause by the size of the read: a
+    // small read that took long was only waiting for the leader.
     const fetched = await this.inTurn(
       () => this.#readNext(scan),
       ({ batches }) => Math.min(1, batches.length / READ_BYTES),
@@ -232,8 +229,8 @@ export class Scanner {
   }
 
   /**
-   * Throttles scans: runs `work` after the pause that is due, and adds a pause in proportion to the
-   * time that it took. `sizeOf` gives the size of the work from 0 to 1, which limits the pause.
+   * Runs one unit of a scan's work, throttled: the next unit must wait in proportion to how long
+   * this one took. `sizeOf` returns a factor from 0 to 1 that scales the upper limit of that wait.
    */
   async inTurn<Result>(
     work: () => Promise<Result>,

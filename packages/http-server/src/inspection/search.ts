@@ -55,8 +55,8 @@ export class Search {
   constructor(deps: SearchDeps) {
     this.#deps = deps;
     const here = (request: LeaderSearch): Promise<Found> => this.#attempt(request);
-    // Serve the old search call for older brokers, but never send it: their filters miss records.
-    // Instead, this broker fetches the records from them and searches those itself.
+    // Older brokers still send OLD_SEARCH, so answer it. Never send it to them, because their
+    // search can miss matches. This broker fetches their records and filters them locally instead.
     deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
     const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
     this.#atLeader = (leader, request, deadlineMs) =>
@@ -131,8 +131,9 @@ export class Search {
   }
 
   /**
-   * Groups the unsearched ranges by leader. In a search for a key, its partition comes first, but
-   * that is only a guess: clients hash in different ways.
+   * Groups the unsearched offset ranges by leader. In a search for a key, the partition that the
+   * key hashes to comes first. The others are searched too, because producers use different
+   * partitioners.
    */
   #byLeader(
     topic: LiveTopic,

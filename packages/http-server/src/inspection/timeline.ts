@@ -59,7 +59,7 @@ export function tell(event: ClusterEvent): ToldEvent {
 }
 
 export class Timeline {
-  /** When the connection to a broker broke. The metadata tells of its death only later. */
+  /** When the connection to each broker was lost, by broker id. This dates a crash better than its fencing does. */
   readonly lostMs: Map<number, number> = new Map();
   readonly #wallMs: () => number;
   readonly #departures = new Map<number, ClusterEvent>();

@@ -33,10 +33,7 @@ export class TopicConsumers {
     this.#deps = deps;
   }
 
-  /**
-   * Lists the groups and queues that read a topic, with their lag. The caller needs no right on the
-   * other topics of a group, because nothing about them is told.
-   */
+  /** Lists the consumer groups and share groups that read a topic, with their lag in that topic. */
   async list(
     caller: Caller,
     topic: string,
@@ -49,7 +46,8 @@ export class TopicConsumers {
       overview.offsetsIn(topic),
     ]);
     const committed = new Set(offsets.map(({ group }) => group));
-    // Describing every group would be slow, so those that were last seen on other topics are skipped.
+    // Describing every group would be slow, so skip groups that are known to read only other
+    // topics.
     const candidates = groups.filter(({ group }) => {
       const { topics = [] } = measured.get(group) ?? {};
       const mayRead = committed.has(group) || topics.length === 0 || topics.includes(topic);

@@ -81,8 +81,8 @@ function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinato
     partitions: 3,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['transaction.state.log.segment.bytes'],
-    // Keep tombstones only briefly. If a missed tombstone brings an expired idempotency key back,
-    // the key just expires again.
+    // Keep tombstones for only 10 minutes. A replica that misses one keeps an expired idempotency
+    // key, which is harmless: the key just expires again.
     topicConfig: { 'delete.retention.ms': '600000' },
     names: { feature: 'idempotency keys', key: 'idempotency key', replicationSetting },
     newShard: () => new KeyShard({ retentionMs, bytesMax: config['http.idempotency.max.bytes'] }),

@@ -33,9 +33,9 @@ export class GroupLeases {
   readonly #deps: GroupLeasesDeps;
   readonly #reportSizes: ReportSizes;
   /**
-   * The leases that reserve a partition's next records for one client. The key includes the group's
-   * committed offset, so a lease no longer applies after an offset reset. A lease has no expiry
-   * timer while its holder's offset commit is running.
+   * The leases that reserve a partition's next records for one HTTP client. The map key includes
+   * the group's committed offset, so an offset reset voids the lease. `timer` expires the lease,
+   * and is undefined while the client is committing.
    */
   readonly #leases = new Map<
     string,
@@ -86,7 +86,8 @@ export class GroupLeases {
     const free = this.#hold(taken);
     try {
       const committed = await this.#committed(taken);
-      // A repeated commit succeeds: it finds its own id in the metadata of the committed offsets.
+      // Each commit stores its id as the offset metadata. If that id is already there, this is a
+      // retry of a commit that has succeeded.
       if (
         spans.length === 0 ||
         spans.some(({ partition }) => committed.get(partition)?.metadata === id)

@@ -66,7 +66,7 @@ export class GroupTakes {
       leases.acquire(taken, taken.leaseMs),
     );
     this.#commit = atCoordinator(deps, LEASES_COMMIT, (taken) => leases.commit(taken));
-    // A `leaseMs` of 0 gives the lease back. If that call fails, the lease just expires.
+    // The callback releases a client's partition leases. If that fails, they expire by themselves.
     this.#open = new OpenTakes(
       deps,
       (taken) => void Promise.allSettled([this.#acquire({ ...taken, leaseMs: 0 })]),
@@ -147,8 +147,8 @@ export class GroupTakes {
     };
     const granted = new Set(taken.spans.map(({ partition }) => partition));
     const records = page.records.filter(({ partition }) => granted.has(partition));
-    // If the leased offset ranges have only transaction markers and aborted records, commit past
-    // them at once.
+    // The offsets that were read may hold only transaction markers and aborted records. The client
+    // then has nothing to process, so commit those offsets on its behalf.
     if (records.length === 0) await this.#commit(taken);
     else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
     else return { records, taken };
@@ -179,7 +179,7 @@ export class GroupTakes {
   }
 }
 
-/** Defines a call that goes to the coordinator of its group, also across a failover. */
+/** Defines an inter-broker call that is sent to the coordinator of `request.group`, and retried in a failover. */
 export function atCoordinator<Request extends { readonly group: string }, Response>(
   deps: RetryDeps & Pick<GroupTakesDeps, 'groups' | 'brokerCalls'>,
   declared: Call<Request, Response>,

@@ -1,7 +1,7 @@
 /**
- * Serves queues (share groups) to workers that keep no connection. Each request for jobs (a take)
- * holds its own record locks. The partition leaders keep those locks, so the jobs can be
- * acknowledged through any broker. A broker joins the group as one member for all its requests.
+ * Lets HTTP clients consume from share groups (queues) without a lasting connection. The broker
+ * joins the group as one member for all of them, but record locks belong to the individual request.
+ * Partition leaders keep those locks, so a client can acknowledge its records through any broker.
  */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
@@ -119,8 +119,8 @@ export class JobTakes {
       const refusal = outcome.partitions.find((part) => part.kind === 'refused');
       const error = refusal && new ApiError(refusal.code, refusal.message);
       const leftMs = endMs - clock.monotonicMs();
-      // Retry for up to `WAIT_MS` past the deadline, so that even a request without a wait time
-      // outlasts a failover.
+      // Keep retrying a retriable error for up to `WAIT_MS` past the long-poll deadline, so that a
+      // leader failover does not fail a request that asked for no wait.
       if (error !== undefined && (!error.retriable || leftMs < -WAIT_MS)) throw error;
       if (error !== undefined) await sleep(timers, RETRY_MS);
       else if (leftMs <= 0) break;
@@ -216,8 +216,8 @@ export class JobTakes {
   }
 
   /**
-   * Decodes the jobs' records to JSON by their schemas. If decoding stops early, the remaining jobs
-   * go back to the queue without using up a delivery attempt.
+   * Decodes acquired share group records to JSON by their schemas. If decoding hits its time or
+   * size limit, the remaining records are released without raising their delivery count.
    */
   async #withJson(
     holder: ShareMember & { readonly caller: Caller },

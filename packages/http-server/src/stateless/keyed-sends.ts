@@ -1,7 +1,8 @@
 /**
- * Sends with an idempotency key. The key's coordinator stores a plan before anything is written:
+ * Serves HTTP produce requests that have an idempotency key. Before anything is written, a plan for
+ * the request is stored at the broker that coordinates that key:
  *
- *     store the plan under the key ──> write numbered batches ──> store their offsets ──> receipts
+ *     store the plan under the key ──> write the batches ──> store their offsets ──> respond
  *
  * The plan fixes how the records are encoded, partitioned and batched, and a producer id and epoch
  * that no other request has. So any broker can finish the request, even several brokers at once:
@@ -41,8 +42,8 @@ import type { SchemaIds } from './record-codec.ts';
 
 const DIGEST_BYTES = 18;
 /**
- * The fractions of the batch size limit that records may fill before trace headers are added. They
- * are tried in turn, until every batch fits the limit with those headers.
+ * Trace headers are added after records are split into batches, and may make a batch too large. So
+ * batches are filled to each of these fractions of the size limit in turn, until the headers fit.
  */
 const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
 
@@ -81,9 +82,9 @@ interface Plan extends Layout, NewProducer {
    */
   readonly schemaIds?: SchemaIds | undefined;
   /**
-   * The trace headers for the records. They are added after the records are divided into batches.
-   * So a broker that ignores this field still forms batches with the same sequence numbers when it
-   * retries the request.
+   * The trace headers to add to the records, after they are split into batches. A retry may reach
+   * an older broker that ignores this field, and that broker must still split the records in the
+   * same way.
    */
   readonly trace?: Trace['headers'];
   /** The leader's answer for each batch. It is set once all batches are written. */
@@ -125,8 +126,8 @@ export class KeyedSends {
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic, request.records);
     const user = userOf(caller.principal);
-    // Include the user's epoch, so that the idempotency keys of a deleted user do not suppress the
-    // records of a new user with the same name.
+    // The user epoch changes when a user is deleted. Including it keeps a new user with the same
+    // name from having writes dropped as duplicates of the old user's idempotency keys.
     const epoch = userEpoch(image(), user);
     const owner = epoch === 0 ? user : [user, epoch];
     const key = this.#digest(utf8Encode(JSON.stringify([owner, topic.id, request.key])));
@@ -137,8 +138,8 @@ export class KeyedSends {
       ? await request.encode((await this.#storedPlan(key, digest))?.schemaIds)
       : request;
     const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
-    // If an earlier attempt is stored under the idempotency key, the records were valid then. The
-    // send must be finished even if they no longer fit the schemas.
+    // Refuse records that fail schema validation, unless this request is a retry. The first attempt
+    // passed validation and may be partly written, so it must be completed.
     if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
     const own =
       this.#idle.pop() ??
@@ -166,8 +167,8 @@ export class KeyedSends {
   }
 
   async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
-    // Below this feature level, the coordinator of idempotency keys may not support the call `get`.
-    // The look-up can be skipped, because no request that it has stored uses schemas.
+    // This lookup finds the schemas that an earlier attempt has used. Skip it if the cluster's
+    // `metadata.version` predates schemas, because the coordinator may not support the lookup then.
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
     const stored = await withRetries(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
     if (stored === '') return undefined;

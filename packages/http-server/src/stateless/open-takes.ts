@@ -1,7 +1,7 @@
 /**
- * Tracks the records and jobs that this broker has handed out ("takes"), while their leases or
- * locks may still hold. No connection ends when their caller loses a right or is deleted, so they
- * are given back from here. Otherwise they could block a group for hours.
+ * Tracks the partition leases and record locks that HTTP clients have got through this broker, and
+ * releases them if their user is deleted or loses access. These clients have no connection whose
+ * closing would do that, so their leases and locks could otherwise block a group for hours.
  */
 import type { Clock } from '@relevo/base/ports';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
@@ -34,7 +34,7 @@ export interface OpenTakesDeps extends Known {
 export class OpenTakes<Take extends OpenTake> {
   readonly #deps: OpenTakesDeps;
   readonly #giveBack: (take: Take) => void;
-  /** The answered requests that may still hold leases or locks, by id, oldest first. */
+  /** Past HTTP requests whose clients may still hold partition leases or record locks, by id, oldest first. */
   readonly #entries = new Map<string, Entry<Take>>();
 
   /**

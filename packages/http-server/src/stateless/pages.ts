@@ -47,10 +47,7 @@ export interface PageRequest {
   readonly waitMs: number;
   /** Ends the wait for records early. */
   readonly signal: AbortSignal;
-  /**
-   * The memory reservation for the page, which replaces that for the previous page. The caller
-   * releases it.
-   */
+  /** Accounts for the memory of the page's records. It can be reused for the next page. The caller releases it. */
   readonly reservation: Reservation;
   /** Also decode the records by their schemas. */
   readonly decode?: boolean;
@@ -131,8 +128,8 @@ export class Pages {
   }
 
   /**
-   * Returns each partition's readable offsets from `start` on. Unlike `ranges`, it lists what
-   * cannot be read now in `skipped`, and a partition that fails does not fail the others.
+   * Returns each partition's readable offset range from `start` on. Unavailable partitions, deleted
+   * offsets and offsets blocked by an open transaction cause no error, but are listed in `skipped`.
    */
   async readable(
     topic: LiveTopic,
@@ -185,8 +182,8 @@ export class Pages {
     );
     const backlogs = (at: Positions): (readonly [number, number])[] =>
       ends.map(([partition, end]) => [partition, end - (at.get(partition)?.offset ?? 0)]);
-    // Read only as many partitions as are needed to fill the page. Also read a partition whose
-    // requested offset is beyond its end, so that its leader decides whether the offset is valid.
+    // Choose only as many partitions as are needed to fill the page. A negative backlog means an
+    // offset past the log end: fetch that partition too, so that its leader validates the offset.
     const chosen: number[] = [];
     let expected = 0;
     for (const [partition, backlog] of backlogs(positions)) {
@@ -209,8 +206,8 @@ export class Pages {
   }
 
   /**
-   * Decodes a page's records by their schemas. Decoding may drop the last records from the page, so
-   * the partitions that come first in `request.positions` are decoded first.
+   * Decodes a page's records by their schemas, in the partition order of `request.positions`. If
+   * decoding hits its time or size limit, the remaining records are left for the next page.
    */
   async #decode(caller: Caller, request: PageRequest, page: Page): Promise<Page> {
     const turns = new Map([...request.positions.keys()].map((partition, at) => [partition, at]));
@@ -252,7 +249,7 @@ export class Pages {
         consumer.stop();
         timer?.cancel();
         signal.removeEventListener('abort', stop);
-        // If there are records, return them and drop the error: the next page meets it again.
+        // If some records were read, return them. A lasting error will recur on the next request.
         if (error !== undefined && records.length === 0) reject(error);
         else resolve({ records: records.sort((a, b) => a.partition - b.partition), positions });
       };

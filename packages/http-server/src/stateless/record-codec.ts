@@ -24,10 +24,7 @@ import type { PlainRecord } from '@relevo/services/relay/records';
 import type { Schemas } from '@relevo/services/schemas/schemas';
 
 const PARTS = ['key', 'value'] as const;
-/**
- * Time limit for decoding one page of records. For records from a share group, decoding uses up
- * part of their lock duration.
- */
+/** Time limit for decoding one page of records. It is short because share group locks keep running meanwhile. */
 const PAGE_MS = 500;
 const PAGE_JSON_BYTES = 4 * 1024 * 1024;
 /**
@@ -67,8 +64,8 @@ export interface Decoding {
 
 export interface UnencodedRecord extends PlainRecord {
   /**
-   * The form in which the key and the value were given, by default JSON. Bytes are written as they
-   * are.
+   * Set for a key or value that the client sent as a string or as raw bytes, instead of as a JSON
+   * value. Raw bytes are not encoded with a schema.
    */
   readonly forms?: ByPart<'string' | 'bytes'> | undefined;
 }
@@ -115,9 +112,9 @@ export class RecordCodec {
   }
 
   /**
-   * Decodes the first records, at least one, until their JSON fills a page or the time is over. The
-   * caller must not skip the records that are not returned. If the registry cannot tell whether a
-   * schema exists, this rejects with a retriable error.
+   * Decodes records to JSON by their schemas. At a time or size limit it returns only the first
+   * records, at least one, and the caller must deliver the rest later. Rejects with a retriable
+   * error if a schema cannot be looked up right now.
    */
   async decode(
     caller: Caller,
@@ -179,8 +176,8 @@ export class RecordCodec {
   }
 
   /**
-   * Decodes records into the page. Returns the schema that must be loaded for the next record, or
-   * undefined if the page is complete.
+   * Decodes records and appends them to `page`. If a record needs a schema that is not loaded yet,
+   * it stops and returns that schema's id. Returns undefined when the page is complete.
    */
   *#fill(
     page: PageState,
@@ -256,8 +253,8 @@ export class RecordCodec {
   }
 
   /**
-   * Returns the parsed schema with this id. A schema can be registered under several subjects. The
-   * result names the topic's subject if that is among them, because users expect it.
+   * Returns the parsed schema with this id, with its subject and version. If the schema is
+   * registered under several subjects, `TOPIC-key` or `TOPIC-value` is preferred.
    */
   async #writer(caller: Caller, id: SchemaId, topic: string, part: RecordPart): Promise<Writer> {
     const subject = `${topic}-${part}`;
@@ -274,8 +271,9 @@ export class RecordCodec {
   }
 
   /**
-   * Reserves memory for converted records, or throws THROTTLED. A request may always use the memory
-   * pool's current size for one read (`readBytes`), and more only if the pool has room.
+   * Reserves `addedBytes` more memory for encoded or decoded records. This always succeeds while
+   * the request's `totalBytes` is within the size of one fetch. Beyond that, it throws THROTTLED if
+   * memory is full.
    */
   #count(reservation: Reservation, addedBytes: number, totalBytes: number): void {
     if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)

@@ -1,4 +1,4 @@
-/** The parts of a log that a search or a page has left out, each with its reason. */
+/** Describes the offset ranges that a read or search has skipped, such as deleted or aborted records. */
 import { ApiError } from '@relevo/base/errors';
 import type { Skipped } from '@relevo/node/peers/calls/search';
 

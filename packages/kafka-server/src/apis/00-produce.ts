@@ -44,9 +44,9 @@ const ZSTD = 4;
 /** From this version on, a batch adds its partition to the transaction (transaction.version 2). */
 const ADDS_PARTITIONS_FROM = 12;
 /**
- * The first Produce versions whose clients know PRODUCER_FENCED (no version) and
- * TRANSACTION_ABORTABLE. A fenced transactional producer gets INVALID_PRODUCER_EPOCH instead, and
- * learns of the fencing when it tries to abort.
+ * The first Produce versions in which PRODUCER_FENCED and TRANSACTION_ABORTABLE may be returned. No
+ * version allows PRODUCER_FENCED, hence Infinity: a fenced transactional producer gets
+ * INVALID_PRODUCER_EPOCH, and learns of the fencing when it tries to abort.
  */
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
@@ -201,8 +201,8 @@ class Produced {
       }));
       return partitionProduceResponse({ ...failed, recordErrors });
     }
-    // Send 0 as the log start offset with this error. Without one, Java's producer repeats the
-    // batch unchanged, and never starts a new epoch.
+    // Report a log start offset of 0 with UNKNOWN_PRODUCER_ID. If that offset is missing, the Java
+    // producer keeps retrying the same batch instead of bumping its epoch.
     if (code === 'UNKNOWN_PRODUCER_ID')
       return partitionProduceResponse({ ...failed, logStartOffset: 0 });
     if (errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {

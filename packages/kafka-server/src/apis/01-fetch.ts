@@ -170,7 +170,7 @@ function dataOf(
   return partitionData({ ...known, divergingEpoch: { epoch, endOffset }, records: NO_RECORDS });
 }
 
-/** With these errors, clients are told the leader (KIP-951). */
+/** The errors for which a Fetch response also names the partition's current leader (KIP-951). */
 const MOVED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'NOT_LEADER_OR_FOLLOWER',
   'FENCED_LEADER_EPOCH',

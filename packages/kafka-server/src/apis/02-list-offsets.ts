@@ -41,7 +41,8 @@ export const listOffsets = (deps: ApiDeps): KafkaApi =>
             partition: one.partitionIndex,
             leaderEpoch: one.currentLeaderEpoch,
             upTo: readEndOf(isolationLevel),
-            // Query even for an unsupported timestamp, so that leadership is still checked.
+            // Use `earliest` in place of an unsupported timestamp, only to detect leadership
+            // errors.
             spec: specOf(one, version) ?? 'earliest',
           };
         }),

@@ -55,8 +55,8 @@ export function metadata(deps: ApiDeps): KafkaApi {
       return shared.get(found, build, [version, deps.endpoints.all(client), client.onlyBroker]);
     },
     refuse: ({ errorCode }, { topics }, { version, client }) => {
-      // Clients reliably check only the errors of topics. With no topic to carry the error they
-      // would see an empty cluster, so close the connection.
+      // Some clients ignore the top-level error code, and check only per-topic errors. A response
+      // without topics would look like an empty cluster to them, so close the connection instead.
       if ((topics ?? []).length === 0) client.close();
       return metadataResponse({
         errorCode,

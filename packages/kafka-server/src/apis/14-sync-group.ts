@@ -27,7 +27,8 @@ export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupRespon
   answer: ({ protocolType = null, protocol: protocolName = null, assignment }) =>
     syncGroupResponse({ protocolType, protocolName, assignment }),
   refuse: ({ errorCode }) =>
-    // A loading coordinator has lost its predecessor's rebalance, so make the members join again.
+    // A rebalance does not survive a coordinator failover. So while the new coordinator is loading,
+    // return REBALANCE_IN_PROGRESS, which makes the members rejoin.
     syncGroupResponse({
       errorCode:
         errorCode === errorNumber('COORDINATOR_LOAD_IN_PROGRESS')

@@ -34,9 +34,9 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
           const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
-          // TOPIC_AUTHORIZATION_FAILED shows that this is a KIP-848 group, because only their
-          // descriptions need rights on topics. So give the usual error for those: not a classic
-          // group.
+          // DescribeGroups is only for classic groups. Describing those needs no topic ACLs, so
+          // TOPIC_AUTHORIZATION_FAILED means that this is a KIP-848 group. Report "not a classic
+          // group" instead.
           const isHidden =
             thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
           const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);
@@ -70,7 +70,7 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
         clientHost: hostText(caller),
         ...(classic !== undefined && {
           memberAssignment: classic.assignment,
-          // Metadata depends on the group's protocol, which is undecided during a rebalance.
+          // Omit member metadata during a rebalance: it depends on the assignor, not yet chosen.
           ...(isStable && { memberMetadata: classic.metadata }),
         }),
       }),

@@ -77,7 +77,8 @@ export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
         supportedFeatures: FEATURES.map(({ name, level }) =>
           supportedFeatureKey({ name, minVersion, maxVersion: level }),
         ),
-        // Clients keep the features with the highest epoch.
+        // This epoch must rise when features change, because clients trust the highest one they
+        // see.
         finalizedFeaturesEpoch: metadataVersion,
         finalizedFeatures: FEATURES.filter(({ from }) => metadataVersion >= from).map(
           ({ name, level }) =>

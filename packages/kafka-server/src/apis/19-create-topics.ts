@@ -54,7 +54,7 @@ async function create(
       creatableTopicConfigs({ ...entry, value: topic.config.get(entry.name) ?? entry.value }),
     );
   const counts = settings && { numPartitions, replicationFactor };
-  // A topic that was only checked has no id.
+  // With `validateOnly`, no topic was created, so return no topic id.
   const id = validateOnly ? {} : { topicId };
   const topicConfigErrorCode = settings ? 0 : errorNumber('TOPIC_AUTHORIZATION_FAILED');
   return creatableTopicResult({

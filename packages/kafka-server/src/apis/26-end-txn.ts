@@ -1,4 +1,7 @@
-/** EndTxn: commits or aborts a transaction. The answer comes when the decision is replicated, before the markers. */
+/**
+ * EndTxn: commits or aborts a transaction. It responds once that decision is replicated, without
+ * waiting for the transaction markers to be written.
+ */
 import { EndTxnApi } from '@relevo/kafka-protocol/gen/apis';
 import { endTxnResponse } from '@relevo/kafka-protocol/gen/end-txn-response';
 import { api } from '../api.ts';

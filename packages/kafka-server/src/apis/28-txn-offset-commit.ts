@@ -19,7 +19,7 @@ import { claimOf } from '../group-api.ts';
 import { retriedCode } from '../retried-codes.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
-/** The highest version that KafkaJS sends. It retries only UNKNOWN_TOPIC_OR_PARTITION here. */
+/** The highest TxnOffsetCommit version of KafkaJS, which retries this API only on UNKNOWN_TOPIC_OR_PARTITION. */
 const OF_KAFKAJS = 1;
 /** From this version on, clients know TRANSACTION_ABORTABLE. */
 const WITH_ABORTABLE = 4;

@@ -9,7 +9,7 @@ import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';
 
-/** Limit for a request's filters multiplied by the stored ACLs. More would delay heartbeats. */
+/** Limit for (filters in a request) × (stored ACLs), so that matching them cannot block the event loop for long. */
 const COMPARISONS_MAX = 20_000_000;
 
 export const deleteAcls = (deps: ApiDeps): KafkaApi =>

@@ -18,8 +18,8 @@ export const SHARE_GROUP_HEARTBEAT: GroupApi<
     memberId,
     memberEpoch,
     rack: rackId ?? undefined,
-    // A joining member (epoch 0) must subscribe to a topic, so its empty list counts as missing. A
-    // list with only invalid topic names is accepted.
+    // A joining member (epoch 0) must subscribe to at least one topic. Pass its empty list as
+    // undefined, so that the coordinator refuses the join.
     topics:
       memberEpoch === 0 && subscribedTopicNames?.length === 0
         ? undefined

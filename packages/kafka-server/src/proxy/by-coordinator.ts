@@ -156,10 +156,7 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
 const errorOf = (responses: readonly { readonly errorCode: number }[]): number =>
   responses.find(({ errorCode }) => errorCode !== 0)?.errorCode ?? 0;
 
-/**
- * Sorts group ids by the broker that coordinates them. Rejects with an ApiError if a coordinator is
- * not known.
- */
+/** Maps each coordinator's broker id to its groups among `names`. Rejects if a coordinator is not known. */
 async function locateAll(
   routing: Routing,
   routed: Routed,

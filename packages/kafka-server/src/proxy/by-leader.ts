@@ -29,7 +29,7 @@ interface WithTopics {
 }
 
 export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | undefined {
-  /** Gives each leader its part of the request, and joins the topics of the responses. */
+  /** Builds a handler that splits a request by partition leader, forwards the parts, and merges the responses. */
   const split = <Request extends WithTopics, Response extends WithTopics>(
     operation: Operation,
     parts: (

@@ -1,11 +1,10 @@
 /**
- * Fetch through `kafka.proxy`. A request for partitions of several leaders has two rounds:
+ * Serves a Fetch for `kafka.proxy` by forwarding it. With several leaders, that takes two rounds:
  *
- *     1. all leaders are asked for what they have. If that is enough, the client gets it.
- *     2. all leaders are asked to wait for more. The first to return records ends the round: the
- *        other leaders had nothing just before.
+ *     1. Fetch from all leaders without waiting. If that yields enough bytes, respond.
+ *     2. Long-poll all leaders, and respond as soon as one of them returns records.
  *
- * There are no fetch sessions, because leaders change behind this broker. Clients accept that.
+ * The proxy creates no fetch sessions (KIP-227), so clients always send full fetch requests.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -73,7 +72,7 @@ class ProxiedFetch {
   #deadlineMs: number;
   /** The last answer of each leader. */
   readonly #found = new Map<BrokerId, Found & { readonly reservation: Reservation }>();
-  /** Requests without an answer, with the functions that cancel them. */
+  /** For each leader with a fetch in flight, the function that cancels that fetch. */
   readonly #open = new Map<BrokerId, () => void>();
   #isOver = false;
 
@@ -138,8 +137,8 @@ class ProxiedFetch {
   }
 
   /**
-   * Long-polls all leaders, and responds when one has records or an error, or all have answered.
-   * With several leaders, this follows a fetch without waiting that returned too little.
+   * Long-polls all leaders, and responds to the client as soon as one returns records or an error,
+   * or all have answered.
    */
   #wait(): void {
     const maxWaitMs = this.#leftMs();

@@ -1,7 +1,7 @@
 /**
- * Passes requests of Kafka clients on to other brokers, and serves those that they pass on. There
- * are two streams to each broker, for all clients: one for producers, which back-pressure can
- * pause, and one for everything else.
+ * Forwards Kafka requests to other brokers, and serves the requests that other brokers forward to
+ * this one. All clients share two streams to each broker: one for Produce requests, which
+ * back-pressure can pause, and one for everything else.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -31,7 +31,7 @@ export type Answer<Response> =
       /** Frees the response's memory. Call it when the response has been sent, or is not needed. */
       readonly release: () => void;
     }
-  /** The broker cannot be reached, or is gone. It is unknown whether it has handled the request. */
+  /** The target broker is unreachable or has disconnected. It may or may not have handled the request. */
   | { readonly kind: 'lost' };
 
 export interface ForwardingDeps {
@@ -181,8 +181,9 @@ export class Forwarding {
         else stream.send(forwardedResponse({ id, message: bytes }));
       });
     } catch (thrown) {
-      // A forwarded request can fail here if the forwarding broker runs another version of Relevo,
-      // or if the client sent something that the forwarding broker could not validate.
+      // The forwarded request could not be served. The sending broker may run another version of
+      // Relevo, or the client's request may be invalid in a way that the sending broker cannot
+      // detect.
       const facts = { api: apiKey, version, client: clientAddress, reason: messageOf(thrown) };
       this.#deps.logger.warn('a forwarded request cannot be served', facts);
       close();

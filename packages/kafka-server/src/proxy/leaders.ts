@@ -1,4 +1,4 @@
-/** Sorts the partitions in a request by the brokers that lead them. */
+/** Groups the partitions in a request by the brokers that lead them. */
 import type { BrokerId } from '@relevo/base/ids';
 
 /**

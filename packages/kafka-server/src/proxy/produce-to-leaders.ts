@@ -1,7 +1,7 @@
 /**
- * Produce through `kafka.proxy`. To keep a partition's batches in order, a broker that has
- * unanswered batches also gets the next ones, even if leadership has moved. The old leader refuses
- * them, and the client retries them in order.
+ * Forwards Produce requests to partition leaders, for `kafka.proxy`. While a partition has batches
+ * in flight to one broker, later batches go there too, even if the leader has changed, so that they
+ * cannot overtake. The old leader refuses them, and the client retries them in order.
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';

@@ -5,15 +5,15 @@
  *     by partition leader    00 01 02 21 23 61
  *     by coordinator         11 12 13 14 28 42 68
  *     to all brokers         16 35 66
- *     by their service       08 09 15 22 24 25 26 27 47 65 69 76: it passes the calls on
- *     session here           78 79: `shares-of-leaders.ts` gets the records
- *     here                   the others, because every broker can answer them
+ *     by the usual handler   08 09 15 22 24 25 26 27 47 65 69 76, whose services forward by themselves
+ *     share session is local 78 79, with records fetched from the leaders by `shares-of-leaders.ts`
+ *     not forwarded          the others, because every broker can answer them
  *
- * The numbers are API keys. `Routing` does not forward what this broker refuses to authorize. The
- * other brokers get the Caller and authorize it again; only they check the topics that a pattern
- * matches, and those of TxnOffsetCommit (28).
+ * The numbers are API keys. This broker authorizes a request before forwarding it, and the target
+ * broker authorizes it again. Only the target checks the topics that a subscription pattern
+ * matches, and the topics of TxnOffsetCommit (28).
  *
- * The proxy never retries: errors reach the client, which does.
+ * The proxy never retries. It returns errors to the client, and the client retries.
  */
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';

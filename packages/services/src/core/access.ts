@@ -1,12 +1,10 @@
 /**
- * The one place that decides whether a caller may do something. Services ask before they look at
- * any state, so a refusal does not tell whether the resource exists. Answers are per resource,
- * because a request can be allowed for one topic and refused for another. They are synchronous, so
- * a produced batch needs no promise.
+ * Authorizes all client operations, synchronously and one resource at a time. Services call it
+ * before they look a resource up, so that a denial does not reveal whether the resource exists.
  *
- * `check` and `refusal` are for what the caller has asked for by name: they audit a missing right, also in
- * the ACL mode `learn`, which denies nothing. Queries such as `allows` audit nothing, so that
- * filtering a listing does not flood the audit log.
+ * Use `check` or `refusal` for a resource that the client has named. They write a missing
+ * permission to the audit log, even with `acl.mode=learn`, which denies nothing. Use `allows` to
+ * filter a listing: it audits nothing, and so cannot flood the audit log.
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -25,7 +23,7 @@ import { OPERATIONS } from './operations.ts';
 import type { Operation, Row } from './operations.ts';
 
 export interface Authorizer {
-  /** Whether the caller may do the action on the named resource. The cluster's name is empty. */
+  /** Whether the caller may do the action on the named resource. For the type `cluster`, `name` is ''. */
   allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
   /**
    * Whether the action is allowed on at least one resource of this type. If an authorizer lacks
@@ -95,10 +93,7 @@ export class Access {
   readonly #watched = new Map<Principal, Watched>();
   readonly #listeners: (() => void)[] = [];
 
-  /**
-   * Without an authorizer, everything is allowed. Without `deps`, the authorizer's decisions are
-   * enforced, but not audited.
-   */
+  /** Without an `authorizer`, everything is allowed. Without `deps`, nothing is written to the audit log. */
   constructor(authorizer?: Authorizer, deps?: AccessDeps) {
     this.#authorizer = authorizer;
     this.#deps = deps;
@@ -118,9 +113,9 @@ export class Access {
   }
 
   /**
-   * Whether the caller has the cluster-wide right for an operation, which replaces the right on a
-   * single resource. Even in the ACL mode `learn`, which records missing rights instead of denying,
-   * a missing right gives false here. That way, the narrower right is the one that gets recorded.
+   * Whether a cluster-level ACL allows the operation, so that no ACL on the topic or group is
+   * needed. This can be false even with `acl.mode=learn`, which only logs denials. The check of the
+   * topic or group then follows, so the log suggests that narrower ACL.
    */
   holdsOnCluster(caller: Caller, operation: Operation): boolean {
     return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
@@ -235,8 +230,8 @@ export class Access {
   }
 
   /**
-   * Checks again the read rights that a watched session has used, and calls its `onLost` if one is
-   * gone.
+   * Re-authorizes the reads that a client's session has made so far. If one is no longer allowed,
+   * calls the `onLost` callback that was registered for the session with `watch`.
    */
   review(principal: Principal): void {
     const watched = this.#watched.get(principal);
@@ -250,8 +245,8 @@ export class Access {
   }
 
   /**
-   * Checks all watched sessions again, and notifies the listeners. Must be called whenever an
-   * authorization decision may have changed.
+   * Re-authorizes the reads of all open client sessions, and calls the registered change callbacks.
+   * Must be called whenever an authorization decision may have changed, as after an ACL change.
    */
   rulesChanged(): void {
     for (const principal of this.#watched.keys()) this.review(principal);
@@ -265,8 +260,8 @@ export class Access {
 
 export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
   const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
-  // For `initProducer`, advise the topic right. The cluster right also gives a producer id, but
-  // allows no writes.
+  // Getting a producer id needs either IdempotentWrite on the cluster or Write on a topic. The
+  // message names the latter, which the producer needs anyway to send records.
   const right =
     operation === 'initProducer'
       ? '"write" on a topic'

@@ -127,10 +127,7 @@ interface ImageWaiter {
   readonly timer: TimerHandle;
 }
 
-/**
- * The error for a replication factor that cannot be met now: enough brokers are registered, but
- * some are down. It keeps the error code that Kafka's clients know.
- */
+/** The error for a replication factor that cannot be met only because some registered brokers are down. */
 export class BrokersDown extends ApiError {}
 
 export class Admin {
@@ -161,7 +158,7 @@ export class Admin {
     access.check(caller, 'createTopic', 'topic', name);
   }
 
-  /** Throws unless the caller may delete this topic. Purging, erasing and renaming need the same right. */
+  /** Throws unless the caller is authorized to delete this topic. */
   checkDeletes(caller: Caller, name: string): void {
     const { access } = this.#deps;
     checkNameLength(name);
@@ -176,7 +173,7 @@ export class Admin {
     checkContextChoice(this.#deps, caller, topic.name, topic.config);
     const assignment = checkedAssignment(topic.assignment);
     const count = access.beginMutation(caller);
-    // The id is drawn once, so that a retry at another controller creates the same topic.
+    // Generate the topic id here, so that a retry after a controller failover uses the same id.
     const topicId = uuidFromBytes(random.bytes(16));
     const { replicationFactor } = topic;
     const wanted = [0, -1].includes(replicationFactor)
@@ -229,7 +226,7 @@ export class Admin {
     return deleted;
   }
 
-  /** Returns the name of the deleted topic. Rejects with UNKNOWN_TOPIC_ID. */
+  /** Deletes the topic with this id, and returns its name. Rejects with UNKNOWN_TOPIC_ID if there is none. */
   async deleteTopicWithId(caller: Caller, id: Uuid): Promise<string> {
     const { image, untilCurrent, access } = this.#deps;
     if (!image().topicsById.has(id)) await untilCurrent();
@@ -364,8 +361,8 @@ export class Admin {
   }
 
   /**
-   * The cluster as the active controller sees it. If no controller answers, the cluster as this node
-   * last knew it, with the controller id -1: nobody notices then which brokers are down.
+   * Asks the active controller to describe the cluster. If none answers, returns this node's last
+   * known metadata with the controller id -1. Brokers that have died since then still appear alive.
    */
   async describeCluster(caller: Caller): Promise<ClusterDescription> {
     const { access, controller, image } = this.#deps;
@@ -433,13 +430,13 @@ export class Admin {
     await this.untilImage((image) => !image.brokers.has(brokerId(id)));
   }
 
-  /** Gives an observer of the quorum a vote. */
+  /** Promotes a node from observer to voter in the controller quorum. */
   async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
     this.#checkVoterChange(caller, voter);
     // Just after this node has started, its metadata may still show an outdated feature level.
     // Catch up before refusing the request because of that level.
     if (!hasObservers(this.#deps.image())) await this.#deps.untilCurrent();
-    // The feature level is checked here, because an older controller does not know the call.
+    // Check `metadata.version` before forwarding, because an older controller lacks this RPC.
     checkAddsVoters(this.#deps.image());
     await this.#deps.access.audited(
       caller,
@@ -473,10 +470,7 @@ export class Admin {
     }
   }
 
-  /**
-   * Rejects unless the caller may do the operation on the topic. If ACLs apply to the caller, it
-   * also rejects for a missing topic.
-   */
+  /** Authorizes the operation on the topic. If the caller is subject to ACLs, also checks that the topic exists. */
   async #check(caller: Caller, operation: Operation, name: string): Promise<void> {
     checkNameLength(name);
     this.#deps.access.check(caller, operation, 'topic', name);
@@ -533,8 +527,8 @@ export class Admin {
         if (leftMs <= 0 || !(wereMissing || this.mayYetRegister(wanted)))
           throw lackOfBrokers(image(), wanted, error);
         const waitMs = Math.min(leftMs, IMAGE_WAIT_MS);
-        // Wait until the brokers in the metadata change. Waiting for any metadata change would
-        // retry at once, because each attempt writes its own optimistic lock to the metadata.
+        // Retry once the brokers in the metadata have changed. Waking on any metadata change would
+        // be a busy loop, because even a failed attempt writes a metadata record.
         await this.untilImage((changed) => changed.brokers !== brokers, waitMs);
       }
     }
@@ -589,7 +583,7 @@ function checkMayChoose({ features }: ClusterImage): void {
   );
 }
 
-/** Validates a client's replica assignment. Limits are checked before anything is copied. */
+/** Validates the size and the broker ids of a replica assignment that a client has sent. */
 function checkedAssignment(assignment: readonly (readonly number[])[]): BrokerId[][] {
   checkCount('partitions', assignment.length);
   const replicas = assignment.reduce((sum, each) => sum + each.length, 0);

@@ -34,8 +34,8 @@ export class AutoTopics {
   async ensure(caller: Caller, name: string): Promise<void> {
     if (this.#deps.image().topicsByName.has(name)) return;
     this.#deps.admin.checkCreates(caller, name);
-    // Fail at once: the creation would wait for missing brokers to register, and hold up all later
-    // requests of the connection.
+    // If too few brokers are up for the replication factor, fail with a retriable error. Creating
+    // the topic would wait for those brokers, and block the client's later requests meanwhile.
     if (this.#deps.admin.mayYetRegister()) {
       const message = `too few brokers are live to create "${name}": retry shortly`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message);

@@ -29,8 +29,8 @@ export class Backups {
   }
 
   /**
-   * Describes the archive, with only the topics that the caller may describe. A caller without the
-   * right on the cluster gets nothing but those topics.
+   * Returns the status of backups in the object store. It lists only topics that the caller may
+   * describe, and includes cluster-wide details only if the caller is authorized on the cluster.
    */
   async describe(caller: Caller): AnswerOf<'describeArchive'> {
     const { access } = this.#deps;
@@ -147,7 +147,7 @@ export class Backups {
     );
   }
 
-  /** Lists the offset ranges that `relevo backup reset` would lose. Topics hidden from the caller are masked. */
+  /** Lists the offset ranges that `relevo backup reset` would lose. Unauthorized topics appear as "(hidden)". */
   async planReset(caller: Caller): AnswerOf<'planReset'> {
     const { access } = this.#deps;
     access.check(caller, 'describeBackups', 'cluster');

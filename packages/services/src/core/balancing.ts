@@ -1,6 +1,6 @@
 /**
- * Admin calls to rebalance the cluster, decommission or degrade a broker, and ask whether it can stop.
- * Any node authorizes them, and forwards them to the active controller.
+ * Admin calls that move replicas or leadership between brokers, or check whether a broker can
+ * safely stop. Any node authorizes these calls, and forwards them to the active controller.
  */
 import { ApiError } from '@relevo/base/errors';
 import { checkDegradationLevel } from '@relevo/controller/degradation';

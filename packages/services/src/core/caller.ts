@@ -36,9 +36,9 @@ export const canonicalHost = (host: string): string =>
     : host;
 
 /**
- * The error that ends a stream whose caller has lost a right or its login. A lost login is reported
- * like a broken connection: requests may be in flight, and an authentication error would wrongly
- * say that they had no effect.
+ * The error that ends a stream when its client's permission or credentials are revoked. Revoked
+ * credentials are reported as UNAVAILABLE, like a broken connection. An authentication error would
+ * make the client assume that its in-flight requests had no effect.
  */
 export class Revocation extends RpcError {
   constructor({ code, message }: ApiError) {

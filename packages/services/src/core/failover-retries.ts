@@ -9,7 +9,7 @@ const RETRY_TIMEOUT_MS = 10_000;
 
 export type RetryDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
 
-/** Repeats `call` after errors that a failover causes. A missing topic or a full broker is reported at once. */
+/** Retries `call` long enough to outlast a failover. NOT_FOUND and RESOURCE_EXHAUSTED errors are not retried. */
 export function withRetries<Result>(
   deps: RetryDeps,
   call: () => Promise<Result>,

@@ -1,11 +1,11 @@
 /**
- * The memory that one broker spends on records for consumers of all protocols. Each stage has a pool of
- * its own, so that records never wait for memory that is held by the records behind them:
+ * Limits the memory that a broker uses for records on their way to consumers. Each stage has its own
+ * pool. With a single pool, fetched batches could fill it and leave no memory to decode or send them.
  *
- *     batches:        log ──────────────────────────> responses ──> socket
- *     plain records:  leader ──> fetched ──> decoded ──┘
+ *     clients that read batches:          log ──────────────────────────> responses ──> socket
+ *     clients that read decoded records:  leader ──> fetched ──> decoded ──┘
  *
- * Replication and the coordinators read their logs without it.
+ * Reads for replication and by coordinators do not count towards these limits.
  */
 import type { Measured, Ports } from '@relevo/base/ports';
 import { MemoryPool } from './memory-pool.ts';
@@ -23,8 +23,9 @@ export interface FetchBudget {
    */
   readonly responses: MemoryPool;
   /**
-   * Memory for batches that this broker has prefetched from leaders, to decode them for its
-   * clients. To reclaim it, the batches are dropped, and read again later.
+   * Memory for batches that this broker has prefetched from partition leaders, to decode them for
+   * its clients. If this memory runs short, a stalled client's batches are dropped, and fetched
+   * again later.
    */
   readonly fetched: MemoryPool;
   readonly decoded: MemoryPool;

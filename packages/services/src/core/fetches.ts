@@ -1,12 +1,11 @@
 /**
- * Serves fetches for clients of any protocol, including long polling. The protocol packages in
- * ../doors convert requests and responses.
+ * Serves fetches for clients of any protocol, including long polling.
  *
  *     request ─> read all its partitions ─> enough bytes, an error or a timeout: respond
  *                    ↑                  └─> wait in the purgatory
  *                    └── woken by newly committed records, a leader change, or the deadline
  *
- * Each read attempt is authorized anew, so a client that loses its right while it waits gets no
+ * Each read attempt is authorized anew, so a client that loses read access while it waits gets no
  * records.
  *
  * `StoreWaits` changes the deadline of a request whose records are in the object store.
@@ -60,8 +59,8 @@ export const FETCH_WAIT_MAX_MS = 30_000;
  */
 const FAILOVER_POLL_MS = 250;
 /**
- * Size limit of a read_committed response. It leaves room for the list of aborted transactions,
- * whose size is not known before the read.
+ * Limit for the record bytes in a read_committed fetch response. It is half of the usual limit, to
+ * leave room for the list of aborted transactions, whose size is known only after the read.
  */
 const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
 /** The most that one aborted transaction adds to a response. */
@@ -101,8 +100,8 @@ export interface FetchRequest {
   readonly upTo?: ReadEnd;
   readonly skipsEmpty?: ReadOptions['skipsEmpty'];
   /**
-   * Set if the caller asks again after an empty response. A load from the object store then neither
-   * delays nor fails the request.
+   * Set this if the caller will fetch again after an empty response. The fetch then returns on time
+   * and without an error, even if its records are still being downloaded from the object store.
    */
   readonly isPoll?: boolean;
   /**
@@ -144,7 +143,7 @@ export class FetchOutlet {
     return this.#isBlocked;
   }
 
-  /** Holds the client's fetches back until `drained`, because it accepts no responses now. */
+  /** Pauses this client's fetches, because its send buffer is full. `drained()` resumes them. */
   block(): void {
     this.#isBlocked = true;
   }
@@ -166,8 +165,8 @@ interface Fetch extends WaitingFetch<HeldPartition> {
   readonly caller: Caller;
   readonly request: FetchRequest;
   /**
-   * The partition to read first. It differs for each request, so that the first partitions do not
-   * always use up the limit.
+   * The index of the requested partition to read first. It varies between fetches, so that the same
+   * partitions do not always fill the response and starve the others.
    */
   readonly first: number;
   deadlineMs: number;
@@ -175,10 +174,7 @@ interface Fetch extends WaitingFetch<HeldPartition> {
   readonly sinceMs: number;
   readonly reply: FetchReply;
   readonly outlet: FetchOutlet | undefined;
-  /**
-   * The memory reserved for the records until the reply. From then on, the code for the client's
-   * protocol accounts for them.
-   */
+  /** The memory reserved for this fetch's records. It is released once they are passed to `reply`. */
   readonly reservation: Reservation;
   /** The wait for memory has timed out, so the request is answered without records. */
   isStarved: boolean;
@@ -192,9 +188,9 @@ interface Gathered {
   bytes: number;
   /** The size of the lists of aborted transactions. */
   abortedBytes: number;
-  /** A partition has an error, a divergence or a redirect, so the response must not wait. */
+  /** Whether to respond at once, because a partition has an error, a diverging epoch or a preferred read replica. */
   mustRespond: boolean;
-  /** The memory that the batches are in. */
+  /** The pooled buffers that hold the fetched batches. */
   readonly memory: Uint8Array[];
   memoryBytes: number;
   /** The bytes of memory that a read needed and could not reserve, or 0 if all reads fitted. */
@@ -230,8 +226,8 @@ export class Fetches {
     stable: new FetchPurgatory<HeldPartition, Fetch>(),
   };
   /**
-   * The last stable offset of each partition in which it is below the high watermark; -1 if it is
-   * unknown.
+   * The last stable offset (LSO) of each partition in which an open transaction holds the LSO below
+   * the high watermark. It is -1, for unknown, after a leader change.
    */
   readonly #heldAt = new WeakMap<HeldPartition, number>();
   readonly #requests: Counter;
@@ -275,8 +271,8 @@ export class Fetches {
       else if (before !== undefined) this.#heldAt.delete(partition);
       committed.advanced(partition, bytes, this.#serve);
       if (before === undefined) stable.advanced(partition, bytes, this.#serve);
-      // The last stable offset has moved by an unknown number of bytes, so wake all read_committed
-      // fetches of the partition.
+      // The last stable offset has advanced, but it is not known how many bytes became readable. So
+      // wake all waiting read_committed fetches of the partition, whatever their `minBytes`.
       else if (before !== lastStableOffset) stable.wake(partition, this.#serve);
     };
     this.#unwatch = deps.partitions.watch({
@@ -362,9 +358,8 @@ export class Fetches {
         this.#serve(fetch);
       });
     } else if (fetch.outlet?.isBlocked === true && this.#deps.fetchBudget.responses.isTight) {
-      // Another response has filled the client's send buffer during the read. While memory is
-      // tight, a client gets only one response at a time, so these records are dropped and read
-      // again later.
+      // The client's send buffer has filled up while these records were being read, and the broker
+      // is short of memory. Drop the records, and read them again once the client has caught up.
       release();
       this.#serve(fetch);
     } else if (!this.#replyOrWait(fetch, found, release)) release();
@@ -405,7 +400,7 @@ export class Fetches {
       return true;
     }
     fetch.reservation.release();
-    // More may have been committed during an asynchronous read.
+    // Read again instead of waiting, if new records became readable during an asynchronous read.
     if (found.parts.some((part) => this.#hasMoved(request, part))) {
       this.#serve(fetch);
       return false;
@@ -434,8 +429,8 @@ export class Fetches {
   }
 
   /**
-   * Reads the available records. Returns a promise only for reads off the event loop or very many
-   * partitions.
+   * Reads the fetch's partitions, and adds their records to `found`. This is synchronous, unless a
+   * log read is asynchronous or there are so many partitions that it must yield to the event loop.
    */
   #gather(fetch: Fetch, from: number, found: Gathered): Gathered | Promise<Gathered> {
     const { partitions } = fetch.request;
@@ -458,8 +453,8 @@ export class Fetches {
   }
 
   /**
-   * Reads one partition of a fetch. If there is no room for its records, the outcome still has its
-   * offsets.
+   * Reads one partition of a fetch. If the response is already full, the result has no records, but
+   * still has the partition's offsets, such as the high watermark.
    */
   #read(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
     const first = found.memory.length;
@@ -486,9 +481,8 @@ export class Fetches {
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number): Uint8Array | undefined => {
-      // While the response has no records yet, reserve memory only for the buffer requested now. If
-      // the first batch did not fit into an earlier buffer, that buffer was discarded, and its
-      // size, which varies between attempts, must not count.
+      // Reserve memory for all buffers of the response. While it has no records yet, count only the
+      // new buffer: any earlier one was too small for the first batch, and is unused.
       const needed = bytes === 0 ? length : found.memoryBytes + length;
       if (fetch.cancelled || (needed > reservation.bytes && !reservation.trySet(needed))) {
         found.lackedBytes = needed;

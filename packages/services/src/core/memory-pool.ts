@@ -12,16 +12,13 @@ import type { Ports } from '@relevo/base/ports';
 const WAIT_MAX_MS = 5_000;
 const REVIEW_MS = 250;
 const READ_BYTES_MIN = 256 * 1024;
-/**
- * When the pool reclaims memory from stalled readers, it may let some keep theirs, but only readers
- * that have stalled for less than this time.
- */
+/** A consumer that has not read for this long is never spared when the pool takes memory back for others. */
 const SPARED_MS = 60_000;
 
 // The constants below are fractions of the pool's limit, `bytesMax`.
 /**
- * Once this fraction of the pool is in use, reads have their smallest size, which leaves the rest
- * for many readers.
+ * Memory counts as tight once this fraction of the pool is in use. Each log read is then limited to
+ * the minimum size, so that the remaining memory can serve many consumers.
  */
 const TIGHT = 1 / 4;
 /**
@@ -31,8 +28,8 @@ const TIGHT = 1 / 4;
 const SMALL = 1 / 64;
 const RESERVE = 1 / 8;
 /**
- * The fraction of the pool that the longest-stalled readers keep when memory is reclaimed. If all
- * readers are slow, some must still finish.
+ * When memory is taken back from stalled consumers, those that stalled first may keep this fraction
+ * of the pool. Otherwise, if all consumers were slow, none would ever receive a whole response.
  */
 const SPARED = 1 / 4;
 /**
@@ -43,7 +40,7 @@ const CEILING = 3 / 2;
 
 export interface PoolOptions {
   readonly bytesMax: number;
-  /** How long a stalled reader keeps memory that others need. */
+  /** How long a consumer may stop reading before the pool can take its memory back for other consumers. */
   readonly graceMs: number;
 }
 
@@ -60,8 +57,8 @@ export interface Reservation {
    */
   wait(bytes: number, waitMs?: number): Promise<boolean>;
   /**
-   * Marks the reader as stalled: its memory stays in use until its client reads on. If the pool
-   * needs the memory, it calls `reclaim`, at most once, which must lead to `release`.
+   * Reports that this reservation's client has stopped reading. If others need the memory, the pool
+   * calls `reclaim` once, and the owner must then drop its data and release the reservation.
    */
   stalled(reclaim: () => void): void;
   resumed(): void;
@@ -92,7 +89,7 @@ export class MemoryPool {
     Account,
     { readonly sinceMs: number; readonly reclaim: () => void }
   >();
-  /** Reservations whose `reclaim` was called, and that will soon be released. */
+  /** The reservations whose owners were told to free their memory, but have not released it yet. */
   readonly #leaving = new Set<Account>();
   #bytes = 0;
   #smallBytes = 0;

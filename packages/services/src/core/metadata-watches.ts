@@ -1,6 +1,7 @@
 /**
- * Watches of the metadata. A watcher first gets everything, then each change of what it may see. If
- * it cannot keep up, changes are not queued: it gets everything again once it has drained.
+ * Streams cluster metadata to clients: first a snapshot, then each change that the client may see.
+ * Changes are not queued for a slow client. It gets a new snapshot once its send buffer has
+ * drained.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
@@ -23,7 +24,7 @@ const HEARTBEAT_MS = 250;
 export interface MetadataChange extends Metadata {
   /** Whether this update is a snapshot, which replaces all that the watcher knows. */
   readonly full: boolean;
-  /** The numbers of the partitions that have changed. */
+  /** For each topic, the indexes of its partitions whose metadata has changed. */
   readonly changed: ReadonlyMap<Topic, readonly number[]>;
   readonly deletedTopicIds: readonly string[];
 }
@@ -54,8 +55,8 @@ const RESEND_MS = 100;
 const NO_CHANGE = { full: false, brokers: [], topics: [], changed: new Map(), deletedTopicIds: [] };
 
 /**
- * Returns the numbers of the partitions that have ever had a leader. Clients do not need partitions
- * that never had a leader: the count of partitions is enough.
+ * Returns the indexes of the topic's partitions that have ever had a leader. Only these are sent to
+ * clients, which infer the others from the topic's partition count.
  */
 export const everLed = (
   { partitions }: Topic,
@@ -138,8 +139,8 @@ export class MetadataWatches {
       if (this.#watches.has(watch) && !watch.isBehind) this.#sendAll(watch);
       this.#deps.timers.soon(next);
     };
-    // The cost of a snapshot grows with the metadata. So one watcher is served per event-loop turn,
-    // and only once for a burst of changes.
+    // Metadata snapshots are costly to build. So wait briefly in case more ACL changes follow, and
+    // then send a snapshot to only one client per event-loop turn.
     this.#resend = this.#deps.timers.after(RESEND_MS, () => {
       this.#resend = undefined;
       left.push(...this.#watches);

@@ -1,7 +1,7 @@
 /**
- * Questions about the logs that this broker leads, and the deletion of their oldest records. Each
- * partition of a request has its own outcome, in order. A request with too many partitions rejects
- * with INVALID_REQUEST.
+ * Looks up offsets and producers, and deletes old records, in the partitions that this broker
+ * leads. Each partition gets its own result, in request order. A request with too many partitions
+ * rejects with INVALID_REQUEST.
  */
 import { defined } from '@relevo/base/assert';
 import type { ClientPartition, Deletion, TopicRef } from '@relevo/node/peers/calls/records';
@@ -70,7 +70,7 @@ export class Offsets {
     return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.epochEnds(allowed));
   }
 
-  /** Lists the producers that a partition knows, least recently active first. */
+  /** Lists the producers in a partition's producer state, least recently active first. */
   producers(caller: Caller, at: ClientPartition): readonly KnownProducer[] | ReadRefusal {
     const { topics, partitions } = this.#deps;
     return topics.refusal(caller, 'describeProducers', at) ?? partitions.producers(at);

@@ -5,13 +5,13 @@
  */
 import type { Action, ResourceType } from '@relevo/base/rights';
 
-/** The action that the caller needs on each resource that its request names. */
+/** The ACL action that an operation requires for each resource type, such as `{ topic: 'write' }`. */
 export type Row = { readonly [Type in ResourceType]?: Action };
 
 export type Operation = keyof typeof OPERATIONS;
 
 export const OPERATIONS = {
-  // Records
+  // Permissions for writing and reading records.
   produce: { transactionalId: 'write', topic: 'write' },
   // Either right is enough: the one on the cluster, or the one on any topic.
   initProducer: { cluster: 'idempotentWrite', topic: 'write' },
@@ -21,7 +21,7 @@ export const OPERATIONS = {
   describeProducers: { topic: 'read' },
   verifyReceipts: { topic: 'read' },
 
-  // Topics
+  // Permissions for managing topics.
   describeTopic: { topic: 'describe' },
   // Either right is enough: the one on the cluster, or the one on the topic.
   createTopic: { cluster: 'create', topic: 'create' },
@@ -31,7 +31,7 @@ export const OPERATIONS = {
   restoreTopic: { topic: 'read' },
   createPartitions: { topic: 'alter' },
 
-  // Settings
+  // Permissions for reading and changing settings.
   describeSettings: {
     cluster: 'describeConfigs',
     group: 'describeConfigs',
@@ -44,29 +44,29 @@ export const OPERATIONS = {
     subject: 'alterConfigs',
   },
 
-  // Schemas
+  // Permissions for the schema registry.
   readSchemas: { subject: 'read' },
   registerSchema: { subject: 'write' },
   deleteSchemas: { subject: 'delete' },
 
-  // The cluster
+  // Permissions for managing the cluster.
   describeCluster: { cluster: 'describe' },
   alterCluster: { cluster: 'alter' },
   describeBackups: { cluster: 'describe' },
   alterBackups: { cluster: 'alter' },
   describeMirrors: { cluster: 'describe' },
   alterMirrors: { cluster: 'alter' },
-  // Lets a mirroring cluster read the coordinators' internal topics, with the entries that it may
-  // not see masked.
+  // Lets another cluster that mirrors this one read internal topics, such as that of committed
+  // offsets. Records that it is not authorized to see are masked.
   readMaskedState: { cluster: 'clusterAction' },
 
-  // Users, rights and quotas
+  // Permissions for managing users, ACLs and quotas.
   describeRights: { cluster: 'describe' },
   alterRights: { cluster: 'alter' },
   describeQuotas: { cluster: 'describeConfigs' },
   alterQuotas: { cluster: 'alterConfigs' },
 
-  // Groups
+  // Permissions for consumer groups.
   findCoordinator: { transactionalId: 'describe', group: 'describe' },
   joinGroup: { group: 'read', topic: 'describe' },
   removeMember: { group: 'read' },
@@ -78,17 +78,17 @@ export const OPERATIONS = {
   describeGroup: { group: 'describe', topic: 'describe' },
   deleteGroup: { group: 'delete', topic: 'read' },
 
-  // Transactions
+  // Permissions for transactions.
   transact: { transactionalId: 'write', group: 'read', topic: 'write' },
   abortTransaction: { transactionalId: 'write', topic: 'describe' },
   describeTransaction: { transactionalId: 'describe', topic: 'describe' },
 
-  // Queues
+  // Permissions for share groups (queues), whose records are called jobs.
   takeJobs: { group: 'read', topic: 'read' },
   peekJobs: { group: 'describe', topic: 'read' },
 
-  // MQTT. The right on either the MQTT topic name or the Kafka topic that stores it is enough,
-  // unless an ACL denies the other.
+  // Permissions for MQTT. An allow ACL on either the MQTT topic or the Kafka topic that stores its
+  // messages is enough. A deny ACL on either one wins.
   publish: { mqttTopic: 'write', topic: 'write' },
   subscribe: { mqttTopic: 'read', topic: 'read' },
   describeMqttClients: { cluster: 'describe' },

@@ -1,6 +1,7 @@
 /**
- * Decides whether a broker is overloaded, and says by whom and what to do. The doctor, the console and the
- * alert all show this one verdict. Metrics may be public, so they never name a client.
+ * Detects that a broker is overloaded, and reports the responsible clients with advice. `relevo
+ * doctor`, the web console and alerts all use this result. Metrics may be public, so they never
+ * name a client.
  */
 import type { Ports } from '@relevo/base/ports';
 import { printable } from '@relevo/base/printable';
@@ -9,7 +10,7 @@ import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClientLoad, ThreadLoad } from '@relevo/base/thread-usage';
 import type { Overload } from '@relevo/node/peers/calls/inspection';
 
-/** For an overload, requests must have been queued for this fraction of the time, and this many ms in total. */
+/** A broker counts as overloaded only if requests were queued for half of the time, and for 3 s in total. */
 const [BACKLOG_SHARE, BACKLOG_MS] = [0.5, 3_000];
 /** A broker does not count as overloaded while requests wait less than this on average. */
 const WAIT_MEAN_MS = 20;
@@ -42,7 +43,7 @@ export interface OverloadDeps extends Pick<Ports, 'threadBudget'> {
   readonly stateBudgets: StateBudgets;
 }
 
-/** The result names clients, so it is only for callers that may describe the cluster. */
+/** Lists this broker's CPU and memory overloads. They name clients, so show them only to authorized callers. */
 export const overloadsOf = ({ threadBudget, stateBudgets }: OverloadDeps): Overload[] => [
   ...ofThread(threadBudget.load()),
   ...ofState(stateBudgets),

@@ -16,9 +16,9 @@ export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefin
   caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
 
 /**
- * Returns the user whose ACLs apply to a mirrored queue's dead-letter writes. `user` configured the
- * queue in the source cluster, and is empty if unknown. It is accepted only if it may configure the
- * queue in this cluster too, without any roles that it had at the source.
+ * A share group writes to its dead-letter topic with the ACLs of the user who configured it. For a
+ * group mirrored from another cluster, this returns that `user` if the user may configure the group
+ * in this cluster too, and otherwise a user without permissions.
  */
 export function importedOwner(access: Access, queue: string, user: string): Actor | undefined {
   if (user === '') return access.mode === 'enforce' ? NOBODY : undefined;

@@ -10,7 +10,7 @@
  */
 
 const WINDOW_BYTES_MIN = 256 * 1024;
-/** Under low load, the limit on bytes in flight shrinks to about this, so that a burst cannot build a long queue. */
+/** While the limit on in-flight produce bytes is mostly unused, it shrinks to about this, to dampen bursts. */
 const UNUSED_BYTES_MAX = 4 * 1024 * 1024;
 /** The target write latency is this multiple of the latency without queueing, but at least `TARGET_MIN_MS`. */
 const TARGET_FACTOR = 1.5;
@@ -22,14 +22,16 @@ const FACTOR_MAX = 1.25;
 /** The weight of each new sample in the moving average of write latency. */
 const WEIGHT = 0.1;
 /**
- * The baseline write latency is capped at this much above the fastest recent write. Measured
- * latency includes queueing caused by other leaders on the same disks. Without a cap, one broker's
- * longer queue would raise the others' baselines, so they would allow longer queues too, without
- * end.
+ * The estimate of write latency without queueing is capped at this much above the fastest recent
+ * write. Without the cap, brokers that replicate to the same disks would mistake each other's
+ * queues for slow disks, and keep raising their limits on in-flight bytes.
  */
 const JITTER_MAX_MS = 30;
 const RECENT_MS = 30_000;
-/** The limit on bytes in flight returns to its maximum after this long without a write by a low-volume producer. */
+/**
+ * In-flight produce bytes are limited to keep latency low for low-volume producers. If no such
+ * producer has written for this long, the limit returns to its maximum.
+ */
 const FORGET_MS = 3_000;
 
 interface LightWrite {
@@ -44,7 +46,7 @@ export class ProduceWindow {
   #bytes: number;
   /** The moving average of the latency of writes that had few bytes queued ahead of them. */
   #unqueuedMs = 0;
-  /** The lowest latency of writes with little queued ahead, in the current and the previous `RECENT_MS` period. */
+  /** The lowest write latency seen under light load, in the current time window and in the previous one. */
   #fastest = { sinceMs: -Infinity, currentMs: Infinity, lastMs: Infinity };
   #observedMs = -Infinity;
   #period = { fromMs: -Infinity, writes: 0, tookMs: 0 };
@@ -67,8 +69,8 @@ export class ProduceWindow {
     this.#bytes = this.bytesAt(nowMs);
     this.#observedMs = nowMs;
     const period = this.#period;
-    // Ignore a write that began before the limit was last adjusted: its latency reflects the old
-    // limit.
+    // Ignore a write that began before the limit on in-flight bytes was last adjusted: its latency
+    // says nothing about the new limit.
     if (fromMs < period.fromMs) return;
     const isUnqueued = aheadBytes <= WINDOW_BYTES_MIN;
     if (isUnqueued || this.#bytes === WINDOW_BYTES_MIN)
@@ -94,13 +96,13 @@ export class ProduceWindow {
   }
 
   /**
-   * Estimates write latency without queueing. The moving average rises slowly from 0, so the
-   * fastest write is a floor.
+   * Estimates how long a write takes when nothing is queued ahead of it. The estimate is a moving
+   * average that starts at 0, so it is raised to at least the lowest recent latency.
    */
   #usualMs(nowMs: number): number {
     const { sinceMs, currentMs, lastMs } = this.#fastest;
-    // An old minimum latency must not cap the estimate, because the disks may have become slower
-    // since.
+    // The latency estimate is normally capped near the fastest write seen. Drop that cap if the
+    // measurement is old, because the disks may have become slower since.
     const isStale = nowMs > sinceMs + 2 * RECENT_MS;
     const fastestMs = Math.min(currentMs, lastMs);
     if (fastestMs === Infinity) return this.#unqueuedMs;

@@ -1,9 +1,9 @@
 /**
- * Back-pressure for producers: those who fill the queues of replication and disks are the ones who wait.
+ * Back-pressure that pauses high-volume producers first, so that the others keep a low latency.
  *
- * A connection is *heavy* if it has recently had many unanswered bytes. The heavy ones are paused while the unanswered
- * bytes of all connections exceed the `ProduceWindow`. Only at the limit of memory is everybody paused, until half of
- * the memory is free.
+ * A connection is *heavy* if it recently had many unacknowledged bytes. Heavy connections are
+ * paused while the broker's total of such bytes exceeds an adaptive limit (`ProduceWindow`). If the
+ * total reaches the memory limit, all connections are paused until it has halved.
  */
 import type { Clock, Ports, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ThreadUsage } from '@relevo/base/thread-usage';
@@ -27,7 +27,7 @@ export const limitFor = (writeBytes: number, bytesMax: number): number =>
 
 /** A producer's connection or stream. */
 export interface ProducerOutlet {
-  /** Stop reading from the producer: the broker has too many unanswered bytes. */
+  /** Stops reading from the producer's connection. Called when the broker has too many bytes in flight. */
   hold(): void;
   release(): void;
 }
@@ -35,7 +35,7 @@ export interface ProducerOutlet {
 /** A set of writes, such as all large HTTP uploads, that back-pressure treats as one high-volume producer. */
 export interface ProducerPool {
   readonly isHeld: boolean;
-  /** Adds to the pool's bytes in flight. Pass a negative number when a write has finished. */
+  /** Counts the bytes of a write as in flight. Pass the negated size when the write has finished. */
   add(bytes: number): void;
 }
 
@@ -56,7 +56,7 @@ export class ProducerGate {
   /** The high-volume producers, which are paused first. The least recently active comes first. */
   readonly #heavy = new Set<Sender>();
   #bytes = 0;
-  /** The bytes in flight from attached connections and pools. `#activeSenders` counts those with any in flight. */
+  /** The total of unacknowledged produce bytes from all the producers that this gate can pause. */
   #windowBytes = 0;
   #activeSenders = 0;
   #paused: 'nobody' | 'heavy' | 'all' = 'nobody';
@@ -89,7 +89,7 @@ export class ProducerGate {
     };
   }
 
-  /** Creates a pool of writes that are paused together. `onRelease` is called when they may resume. */
+  /** Lets many writes, such as HTTP uploads, be paused as one producer. `onRelease` is called to resume them. */
   pool(onRelease: () => void): ProducerPool {
     const outlet = { hold: (): void => undefined, release: onRelease };
     const sender = { outlet, bytes: 0, heavyUntilMs: Infinity, isHeld: false };
@@ -158,16 +158,16 @@ export class ProducerGate {
       this.#usage?.waitBegan();
     } else if (this.#paused === 'nobody') this.#usage?.waitEnded(nowMs - this.#pausedMs);
     const concernsAll = before === 'all' || this.#paused === 'all';
-    // Pause or resume each producer. A resumed one may reach the limit again at once, so that the
-    // rest stay paused.
+    // Pause or resume each producer. A resumed producer may synchronously send enough to reach the
+    // limit on in-flight bytes again, and the remaining producers then stay paused.
     for (const sender of [...(concernsAll ? this.#senders.values() : this.#heavy)])
       this.#tell(sender);
   }
 
   /**
-   * Sets a timer to resume paused producers when the limit on bytes in flight returns to its
-   * maximum. Normally a finished write resumes them, but none finishes if all bytes in flight are
-   * for a stuck partition.
+   * The limit on in-flight bytes resets to its maximum after a while. This sets a timer to resume
+   * paused producers at that time. Normally they are resumed when a write completes, but no write
+   * completes if all of them wait for a stuck partition.
    */
   #watchOpening(nowMs: number): void {
     const leftMs = this.#window.opensMs - nowMs;
@@ -184,7 +184,8 @@ export class ProducerGate {
 
   #tell(sender: Sender): void {
     const { outlet } = sender;
-    // Also pause a producer that alone uses half of the memory, as when its partitions are stuck.
+    // Always pause a producer whose unacknowledged batches alone take over half of the memory
+    // limit.
     const isHeld =
       sender.bytes > this.#bytesMax / 2 ||
       this.#paused === 'all' ||

@@ -44,9 +44,9 @@ export class ProducerIds {
   #next = 0;
   #end = 0;
   /**
-   * The restore point (backup) that the cluster was last restored from. After a new restore, this
-   * broker drops its block of unused producer ids, because the restored logs may contain ids from
-   * the same range.
+   * The id of the backup that the cluster was last restored from. When it changes, this broker
+   * discards its block of unused producer ids, because the restored logs may already contain those
+   * ids.
    */
   #restoredFrom = '';
   #asking: Promise<void> | undefined;
@@ -56,8 +56,9 @@ export class ProducerIds {
   }
 
   /**
-   * Gives a client a new producer id. `id` and `epoch` must be -1: a request for a new epoch of an
-   * existing id is rejected. So is a producer whose `formerId` a restore has fenced.
+   * Gives a client a new producer id. `id` and `epoch` must be -1, because epoch bumps are not
+   * served here. Rejects if the client's previous producer id, `formerId`, was fenced by a restore
+   * from backup.
    */
   async init(caller: Caller, id = -1, epoch = -1, formerId = -1): Promise<NewProducer> {
     const { access } = this.#deps;
@@ -71,7 +72,7 @@ export class ProducerIds {
     throw new ApiError('INVALID_REQUEST', message);
   }
 
-  /** Returns an unused producer id and its first epoch. For other services: no right is checked. */
+  /** Returns an unused producer id with epoch 0. Does no authorization. */
   async take({ isLasting = false }: { readonly isLasting?: boolean } = {}): Promise<NewProducer> {
     const { restoredFrom = '' } = this.#deps.image().archive ?? {};
     if (restoredFrom !== this.#restoredFrom) this.#end = 0;

@@ -1,9 +1,8 @@
 /**
- * Serves produce requests for clients of any protocol: limits, metrics, and back-pressure. The
- * protocol packages in ../doors convert requests and responses.
+ * Serves produce requests for clients of any protocol, with limits, metrics and back-pressure.
  *
- * The bytes of unanswered batches are limited for the whole broker. `ProducerGate` pauses
- * connections, so that flow control slows their producers down.
+ * The total size of unacknowledged batches is limited per broker. Above the limit, `ProducerGate`
+ * stops reading from connections, so that flow control slows their producers down.
  */
 import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
@@ -38,14 +37,14 @@ export interface ProduceRequest extends ClientPartition {
   readonly leaderEpoch: number;
   /** -1 (all in-sync replicas), 1 (the leader) or 0 (no answer). Any other value is refused. */
   readonly acks: number;
-  /** Timeout for the replicas, in ms; 0: the default. */
+  /** How long to wait for the batch to be replicated, in ms. 0 selects the default. */
   readonly timeoutMs: number;
   readonly producerKind?: AppendOptions['producerKind'];
   /** The producer's transactional id. Missing or empty if the batch is not in a transaction. */
   readonly transactionalId?: string;
   /**
-   * Set if the producer adds partitions to its transaction itself (transaction.version 1), so that
-   * the broker only verifies it. Default: false.
+   * Set if the producer sends AddPartitionsToTxn itself (transaction.version 1). The broker then
+   * only verifies that the partition is in the transaction, instead of adding it. Default: false.
    */
   readonly verifyOnly?: boolean;
   /** Validates the records before the append. Default: the topic's schema check, if it has one. */
@@ -54,7 +53,7 @@ export interface ProduceRequest extends ClientPartition {
   readonly batch: Uint8Array;
 }
 
-/** Appends a batch that has a transactional id, once its coordinator agrees. */
+/** Appends a transactional batch, once the coordinator confirms that the partition is in the transaction. */
 interface TransactionalPath {
   append(
     request: ProduceRequest,
@@ -85,13 +84,14 @@ export class Produces {
   readonly #errors: Counter;
   readonly #seconds: Histogram;
   /**
-   * Back-pressure for clients. It counts all unanswered bytes, also those forwarded to other
-   * brokers.
+   * Pauses client connections when too many produced bytes are unacknowledged. It counts both
+   * batches appended on this broker and batches forwarded to other brokers.
    */
   readonly #inFlight: ProducerGate;
   /**
-   * Back-pressure for other brokers. It counts only batches appended here, not forwarded ones: if
-   * two brokers paused each other because of forwarded bytes, neither would ever answer.
+   * Pauses other brokers that forward too many batches to this one. It counts only batches appended
+   * locally. If it also counted outgoing batches, two brokers that forward to each other could
+   * deadlock.
    */
   readonly #appended: ProducerGate;
   #lastArrivalMs = -Infinity;
@@ -173,10 +173,7 @@ export class Produces {
     };
   }
 
-  /**
-   * Returns the authorization error for a write, or undefined if the caller may write. `produce`
-   * makes this check itself.
-   */
+  /** Returns the authorization error for a write, if any. There is no need to call this before `produce()`. */
   refusal(
     caller: Caller,
     request: Pick<ProduceRequest, 'topicId' | 'topic' | 'transactionalId'>,
@@ -191,7 +188,7 @@ export class Produces {
     );
   }
 
-  /** Appends one batch. `done` is called once, possibly within this call. `from` is the attached connection that sent it. */
+  /** Appends one batch, and calls `done` once, possibly synchronously. `from` is the producer's connection. */
   produce(
     caller: Caller,
     request: ProduceRequest,

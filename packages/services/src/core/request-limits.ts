@@ -1,13 +1,10 @@
 /**
- * Limits of a single request. A message of 16 MiB has room for a million entries, and handling them
- * all must not delay heartbeats.
+ * Limits on the number of items in one request. A 16 MiB request could list a million partitions,
+ * and handling them would block the event loop long enough to delay the broker's heartbeats.
  */
 import { ApiError } from '@relevo/base/errors';
 
-/**
- * Limit for the topics, partitions or offsets in one request. A broker may lead this many
- * partitions of one topic.
- */
+/** Limit for the number of topics, partitions or offsets in one request. */
 export const ENTRIES_MAX = 20_000;
 /** Limit for the number of settings in one request. */
 export const SETTINGS_MAX = 1_000;

@@ -1,4 +1,4 @@
-/** Authorizes indirect access to schemas: through references, a topic's schema context, or error messages. */
+/** Keeps a client from reading a schema without permission indirectly, as by referencing it from its own schema. */
 import { CONTEXT_SETTING, contextOf, contextSetTo } from '@relevo/domain/schema-contexts';
 import { contextOfTopic } from '@relevo/controller/schemas/contexts';
 import { hasSubject, subjectNames } from '@relevo/controller/schemas/lookups';
@@ -26,10 +26,10 @@ export function checkImports(
 }
 
 /**
- * Authorizes setting a topic's schema context. Access to a topic implies reading its key and value
- * subjects in that context, so the change could expose schemas. The caller must therefore have the
- * right to read those subjects if they exist, or if the context has only subjects that it may not
- * read.
+ * Authorizes pointing a topic at a schema context (a registry namespace). Whoever may use a topic
+ * may also read `TOPIC-key` and `TOPIC-value` in its context, so this change could expose other
+ * people's schemas. The caller therefore needs read access to those two subjects if they exist, or
+ * if the context is in use and the caller may read none of its subjects.
  */
 export function checkContextChoice(
   { access, image }: Known,

@@ -16,7 +16,7 @@ export class SharedAnswers<Answer extends object> {
   /** The encoded bytes of each cached response, or undefined until it is first sent. */
   readonly #encoded = new WeakMap<Answer, Uint8Array | undefined>();
 
-  /** Returns the cached response, or builds it. `variant` must hold all else that affects it or its encoding. */
+  /** Returns the cached response, or builds it. `variant` adds other inputs, such as the API version, to the key. */
   get(metadata: Metadata, build: () => Answer, variant?: unknown): Answer {
     let partitions = 0;
     for (const topic of metadata.topics) {

@@ -1,12 +1,11 @@
 /**
- * Decides how long a fetch waits for records from the object store. Such partitions are loaded in
- * parallel, and do not delay the fetch's other partitions. A load that is unfinished when the
- * response is sent continues, so that the next fetch can use it. A fetch that has no other records
- * to return waits for the load, even past its own deadline.
+ * Decides how long a fetch waits for records that must be downloaded from the object store. If the
+ * fetch has records from other partitions, it does not wait, and the download continues for the
+ * next fetch. Otherwise it waits for the download, even past its own deadline.
  */
 import type { ReadOutcome, ReadRefusal } from '@relevo/replicas/partition-io';
 
-/** After this time, partitions whose records are still being loaded get an error that clients retry. */
+/** How long a fetch waits for a download from the object store before it returns a retriable error. */
 const LOAD_WAIT_MS = 3000;
 /**
  * The longest time for which a fetch that got an object store error waits for other partitions'
@@ -43,7 +42,7 @@ export class StoreWaits {
     this.#mustWait = this.#loads.length > 0 && !isPoll;
   }
 
-  /** Returns the new deadline of a fetch that arrived at `sinceMs`. */
+  /** Returns a fetch's deadline: extended if it needs an object store download, and shortened if one failed. */
   deadlineOf({ sinceMs, deadlineMs }: { sinceMs: number; deadlineMs: number }): number {
     const extendedMs = this.#mustWait ? Math.max(deadlineMs, sinceMs + LOAD_WAIT_MS) : deadlineMs;
     return this.#hasError ? Math.min(extendedMs, sinceMs + STORE_ERROR_WAIT_MS) : extendedMs;
@@ -57,10 +56,7 @@ export class StoreWaits {
     return this.#mustWait && outcome.kind === 'records' && outcome.loading ? SLOW_STORE : undefined;
   }
 
-  /**
-   * Calls `wake` when the first load from the object store has ended, unless the fetch has found
-   * records already.
-   */
+  /** If the fetch is waiting for downloads from the object store, calls `wake` as soon as one of them ends. */
   whenLoaded(wake: () => void): void {
     if (this.#loads.length > 0) void Promise.race(this.#loads).then(wake);
   }

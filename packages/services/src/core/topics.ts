@@ -50,8 +50,8 @@ export interface Broker {
   /** host:port for clients of the caller's listener. */
   readonly address: string;
   /**
-   * Whether the broker has a listener with the name of the caller's. If not, `address` is that of
-   * its first gRPC listener.
+   * Whether the broker has a listener with the same name as the listener that the client connected
+   * to. If not, `address` is that of the broker's first gRPC listener.
    */
   readonly hasListener: boolean;
   readonly rack: string;
@@ -70,7 +70,7 @@ export interface Leader {
 /** Identifies the cluster and the metadata version that a response comes from. */
 export interface MetadataStamp {
   readonly clusterId: string;
-  /** The index in the metadata log, which rises with every change. */
+  /** The version of the cluster metadata. It is based on the metadata log's index, and rises with every change. */
   readonly version: number;
   /** The id of the active controller, or -1 if none is known. */
   readonly controllerId: number;
@@ -117,7 +117,7 @@ export class Topics {
 
   get stamp(): MetadataStamp {
     const { clusterId, image, freshness, controllerId } = this.#deps;
-    // A fenced broker names no controller, because the one that it remembers may be gone.
+    // Report no controller if this broker's metadata may be stale: the controller may have changed.
     const active = freshness.isCurrent ? controllerId() : undefined;
     const version = image().index + (image().archive?.versionBase ?? 0);
     return { clusterId, version, controllerId: active ?? -1 };
@@ -131,18 +131,12 @@ export class Topics {
     return { topicId: this.#deps.image().topicsByName.get(topic)?.id ?? '', topic };
   }
 
-  /**
-   * Returns the name of the topic with this id, or undefined if there is none. For other services:
-   * no right is checked.
-   */
+  /** Returns the name of the topic with this id, or undefined if there is none. Does no authorization. */
   nameOf(topicId: string): string | undefined {
     return this.#find({ id: topicId })?.name;
   }
 
-  /**
-   * Authorizes an operation on a topic in a request, for other services. Returns the refusal, or
-   * undefined if the operation is allowed.
-   */
+  /** Authorizes an operation on a topic given by name or id. Returns the error, or undefined if it is allowed. */
   refusal(caller: Caller, operation: Operation, ref: TopicRef): ReadRefusal | undefined {
     const { access } = this.#deps;
     if (access.isOpen(caller)) return undefined;
@@ -255,9 +249,9 @@ export class Topics {
   }
 
   /**
-   * Returns the error for a topic in a metadata request: not authorized, an invalid name, or
-   * possibly not known here yet. `isSure` says that this node knows all topics; a topic that does
-   * not exist then gives undefined.
+   * Returns the error code for one topic of a metadata request, if any. An unknown topic gets the
+   * retriable LEADER_NOT_AVAILABLE, unless `isSure` says that this node's metadata is up to date.
+   * In that case this returns undefined.
    */
   #errorOf(
     caller: Caller,
@@ -287,9 +281,9 @@ export class Topics {
 }
 
 /**
- * Topics whose metadata gRPC clients get without authorization. The SDK finds coordinators through
- * the leaders of the groups and transactions topics. It asks for `ABSENT_TOPIC`, which never
- * exists, to make the broker bring its metadata up to date before it answers.
+ * Topics whose metadata gRPC clients get without authorization. The SDK needs the partition leaders
+ * of the first two to find its coordinators. `ABSENT_TOPIC` never exists: the SDK requests it to
+ * force a refresh, because a broker updates its metadata before it reports a topic as unknown.
  */
 const PUBLIC_TOPICS: ReadonlySet<string> = new Set([
   GROUPS_TOPIC,

@@ -55,12 +55,12 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
-      // A fetch with `SHORT_WAIT_MS` must not wait for a slow read from the object store. The
-      // calling broker's idle consumers all wait for this fetch to return.
+      // A fetch with this short wait time is shared by many idle consumers on the calling broker.
+      // Do not let it wait for a download from the object store, which would delay all of them.
       const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
       fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
-        // Fail if a lack of memory has left the response empty: a caller that does not wait would
-        // mistake it for the end of the log.
+        // Fail if records exist, but there was no memory to read them. A caller with `maxWaitMs` 0
+        // would mistake an empty response for the end of the log.
         if (
           request.maxWaitMs === 0 &&
           parts.every(isEmpty) &&

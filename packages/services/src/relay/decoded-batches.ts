@@ -1,4 +1,4 @@
-/** Decodes a leader's response once for all consumers that requested it. */
+/** Decodes the batches of a fetch response into records. Consumers that share a response share the result too. */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { Crc32c, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -47,9 +47,7 @@ const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 const OBJECT_BYTES = 256;
 /** The assumed minimum size of a record or header in a batch. */
 const ENCODED_BYTES_MIN = 8;
-/**
- * A decoded response above this size is not cached. Consumers share it only while it is decoded.
- */
+/** The decoded records of a fetch response are cached for other consumers only up to this size. */
 const SHARED_BYTES_MAX = 1024 * 1024;
 
 /**
@@ -91,8 +89,8 @@ export class BatchDecoder {
   }
 
   /**
-   * Decodes a response from the offset `from` on. `bytesAim` lowers the decoded size at which it
-   * stops. The result is shared, so callers must not change it.
+   * Decodes a fetch response from the offset `from` on, and stops after about `bytesAim` decoded
+   * bytes. The result is shared between consumers, so callers must not change it.
    */
   decode(
     fetched: FetchedBatches,
@@ -117,7 +115,7 @@ export class BatchDecoder {
       for (const { at, complete } of batchesOf(bytes)) {
         if (!complete) break;
         const header = readBatchHeader(bytes, at);
-        // Clients get the records without their batch, so they cannot check the CRC themselves.
+        // Verify the CRC here. Clients receive only the decoded records, so they cannot verify it.
         if (!verifyCrc(bytes, at, header.sizeInBytes, this.#deps.crc32c)) {
           throw new BatchError('BAD_CRC', 'its CRC does not match');
         }

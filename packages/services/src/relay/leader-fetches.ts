@@ -1,13 +1,13 @@
 /**
- * Combines the fetches of all plain-record consumers of this broker into a few requests per leader:
+ * Combines the fetches that this broker makes on behalf of its clients into a few requests per leader:
  *
  *     wanted ─> queued ─> in a request ─┬─> records or an error: passed to the consumers
  *                 ↑                     └─> nothing new: queued again
  *                 └──────────────────────────┘
  *
- * Consumers that want the same offset of a partition share one entry. New entries are sent at once.
- * Entries without new records are collected in one long-poll request; while that one is waiting,
- * later requests return soon, and their entries are sent again together. So thousands of idle
+ * Consumers that want the same offset of a partition share one fetch. New fetches are sent at once.
+ * Only one request per leader is a long poll. Requests sent meanwhile use a short wait, and their
+ * fetches that find no records are merged into the next request. So thousands of idle
  * consumers cost a broker little more than one.
  *
  * Responses are delivered over several event-loop turns. So thousands of consumers of one partition
@@ -34,7 +34,7 @@ const WANTS_PER_REQUEST_MAX = 1_000;
 const FETCH_BYTES = 1024 * 1024;
 /** Fetches that consumers ask for within this time are sent in one request. */
 const GATHER_MS = 1;
-/** Bytes delivered to consumers per event-loop turn. */
+/** After passing this many fetched bytes to consumers, the broker yields to the event loop. */
 const TURN_BYTES = 512 * 1024;
 /**
  * The fixed cost, in bytes, of passing a fetch response to one consumer. It counts towards the
@@ -50,7 +50,7 @@ const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 /** A consumer that waits for one partition. */
 export interface FetchWaiter {
   readonly upTo: ReadEnd;
-  /** The consumer does not wait any more. */
+  /** Whether the consumer has stopped, and no longer needs the fetch response. */
   readonly isGone: () => boolean;
   /** Whether to call `fetched` also for an empty response. */
   readonly wantsEmpty: () => boolean;
@@ -59,7 +59,7 @@ export interface FetchWaiter {
    * it.
    */
   readonly fetched: (answer: Fetched) => boolean;
-  /** The leader did not answer. */
+  /** Called if the fetch request to the partition's leader has failed. */
   readonly failed: (error: ApiError) => void;
 }
 
@@ -102,14 +102,14 @@ export class LeaderFetches {
   #deliveries: (Delivery | undefined)[] = [];
   #delivered = 0;
   #delivering = false;
-  /** The bytes of the responses that have arrived since the delivery queue was last empty. */
+  /** The bytes fetched from leaders since the last moment when all responses had been passed to consumers. */
   #arrivedBytes = 0;
 
   constructor(deps: LeaderFetchesDeps) {
     this.#deps = deps;
   }
 
-  /** Queues a fetch for one partition. The waiter gets one response or error, unless it is gone. */
+  /** Queues a fetch for one partition. `waiter` is called back once, unless its consumer has stopped by then. */
   fetch(leader: BrokerId, at: FetchPosition, waiter: FetchWaiter): void {
     const { upTo } = waiter;
     const key = `${leader} ${upTo}`;
@@ -143,8 +143,8 @@ export class LeaderFetches {
 
   #send(lane: Lane): void {
     if (this.#arrivedBytes > UNDELIVERED_BYTES_MAX) return this.#schedule(lane);
-    // Fetches that found no records are not urgent to repeat. If only such repeats are queued and a
-    // request with a short wait is in flight, hold them until it returns, to save a request.
+    // Send nothing yet if all queued fetches only repeat polls that came back empty, and a request
+    // to this leader will return soon. Both sets of partitions can then be polled in one request.
     if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
     const wants = takeWants(lane);
     if (wants.size === 0) {
@@ -240,8 +240,8 @@ export class LeaderFetches {
 }
 
 /**
- * Takes entries for one request from the queue, at most one per partition: the response names
- * partitions, not offsets.
+ * Takes queued fetches for one request, at most one per partition. Results are matched to fetches
+ * by partition, so two fetches at different offsets of one partition could not be told apart.
  */
 function takeWants(lane: Lane): Map<string, Want> {
   const wants = new Map<string, Want>();

@@ -1,12 +1,9 @@
 /**
- * Writes batches of plain records to the leader of one partition, one after the other:
+ * Writes batches of records to the leader of one partition, one at a time, and retries with
+ * backoff. `PartitionProducer` decides whether a response means success, failure or a retry.
  *
- *     leader ──> answer or timeout ──┬──> receipts or refusal
- *       ↑                            │
- *       └──── retry with backoff <───┘
- *
- * `PartitionProducer` decides what an answer means. A call whose timeout passes is answered then; its
- * records are removed from the batch, unless they may already be in the log.
+ * A batch can combine several clients' requests. A request that times out fails at once. Its
+ * records are removed from the batch, unless an earlier attempt may already have written them.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
@@ -23,7 +20,7 @@ import { tokensOf } from '@relevo/record/receipt-token';
 import { buildBatch } from './plain-jobs.ts';
 import type { Job } from './plain-jobs.ts';
 
-/** Timeout of one attempt. Then the current leader is asked again. */
+/** The timeout of one attempt to append a batch. After it, the batch is resent to whichever broker leads then. */
 const ATTEMPT_MS = 3_000;
 
 export interface LeaderWriterDeps {
@@ -41,11 +38,11 @@ export interface WriterOptions {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly partition: number;
-  /** True: the caller has set the sequence numbers, and can repeat the call with them. */
+  /** Whether the client has chosen the producer id and sequence number itself, so that it can retry safely. */
   readonly isNumbered: boolean;
   /**
-   * Returns the producer id, epoch and sequence for the first batch, or undefined if this broker
-   * does not know yet that the id was issued.
+   * Returns the producer id, epoch and sequence for the first batch. Returns undefined if the
+   * producer id is so new that this broker's metadata does not show it as allocated yet.
    */
   readonly firstNumbers: () => Promise<BatchNumbers> | BatchNumbers | undefined;
 }
@@ -117,7 +114,7 @@ export class LeaderWriter {
     }
   }
 
-  /** The error of a call whose timeout has passed before anything was written. */
+  /** Builds the error for a produce request that has timed out before any of its records was written. */
   timedOut({ code, message }: Reason): ApiError {
     const written = this.#options.isNumbered
       ? 'This call wrote nothing, but an earlier call with the same sequence may have'
@@ -196,8 +193,8 @@ export class LeaderWriter {
     if (!parts.some(({ call }) => call.receiptTokens === true)) return [];
     const { crc32c } = this.#deps;
     let records = parts.flatMap((part) => part.records);
-    // If the client repeated a send without timestamps, this broker has assigned new ones. Make the
-    // receipt tokens with the original timestamps, which are those in the log.
+    // A receipt token must match the record in the log. If this batch was a duplicate, the log has
+    // the timestamps that the broker assigned on the first attempt, so use those.
     const timestampMs = answer.logAppendTimeMs < 0 ? (answer.repeatedTimestampMs ?? -1) : -1;
     if (timestampMs >= 0 && new Set(records.map((each) => each.timestampMs)).size === 1) {
       records = records.map((record) => ({ ...record, timestampMs }));
@@ -240,7 +237,7 @@ export class LeaderWriter {
     return partitions[partition]?.leader ?? NO_BROKER;
   }
 
-  /** If the batch may have been written despite the error, says so in the error's message. */
+  /** Returns `error`, with a warning added to its message if the batch may have been written anyway. */
   #outcome({ isInDoubt }: PendingBatch, error: ApiError): ApiError {
     if (!isInDoubt) return error;
     const advice = this.#options.isNumbered ? ' (to find out, repeat the same call)' : '';

@@ -81,8 +81,8 @@ function checkRecords({ records }: SendRequest, partition: number): void {
   }
   const stamped = records.filter(({ timestampMs }) => timestampMs !== undefined).length;
   if (stamped === 0 || stamped === records.length) return;
-  // The response to a retry carries one original timestamp for the whole batch. That cannot
-  // describe a mix of timestamps set by the client and by the broker.
+  // Refuse a batch in which only some records have timestamps. On a retry, the leader reports just
+  // one timestamp of the original batch, so those assigned by the broker could not be recovered.
   throw invalid(
     `${stamped} of ${records.length} records have a timestamp_ms: in a numbered call set it for all ` +
       'records or for none',
@@ -127,8 +127,8 @@ export class NumberedSends {
       });
     } finally {
       done();
-      // Remove the entry only when all earlier sends are done too: this one may have timed out
-      // while waiting for them.
+      // Forget this producer's queue of sends only once all sends in it are done. This send may
+      // have timed out while earlier ones are still running.
       void turn.then(() => {
         if (this.#turns.get(key) === turn) this.#turns.delete(key);
       });

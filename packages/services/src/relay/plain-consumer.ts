@@ -1,7 +1,8 @@
 /**
- * One consumer of a topic. It has one fetch per partition in flight, decodes the responses and
- * passes the records to its sink. It fetches only as fast as the sink takes them. Each step waits for
- * room in the `FetchBudget`. While the sink is full, responses may be dropped, and are then fetched again.
+ * A consumer that runs inside the broker on behalf of a client. It fetches a topic's partitions
+ * from their leaders, and passes the decoded records to the client as fast as the client accepts
+ * them. If the client stalls and memory is short, fetched records are dropped, and fetched again
+ * later.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
@@ -36,8 +37,8 @@ const PARTITION_BYTES = 256 * 1024;
  */
 const STALLED_AFTER_MS = 100;
 /**
- * A fetch response that was dropped to free memory is fetched again. This is how long memory stays
- * reserved for that fetch, if no records arrive.
+ * Before records that were dropped for lack of memory are fetched again, memory is reserved for
+ * them. The reservation is given up if no records arrive within this time.
  */
 const ROOM_KEPT_MS = 2_000;
 /**
@@ -50,9 +51,9 @@ const DECODED_BYTES_MIN = 900 * 1024;
  * fetching.
  */
 const QUEUED_BYTES_MAX = 2 * 1024 * 1024;
-/** How long a partition may be unreadable before the call ends with an error. */
+/** How long fetches of a partition may keep failing before the consumer ends with an error. */
 export const UNREADABLE_MAX_MS = 10_000;
-/** How often data that arrived damaged from the leader is fetched again before the call ends. */
+/** How many times a batch that was corrupted in transit is fetched again before the consumer fails. */
 const REFETCHES_MAX = 5;
 const DEFAULTS = {
   partitions: [],
@@ -79,26 +80,23 @@ interface Position {
   readonly partition: number;
   /** The next offset to read, or undefined until the start offset has been looked up. */
   offset: number | undefined;
-  /** Where to stop; undefined: do not stop. */
+  /** The offset at which to stop reading the partition (exclusive), or undefined to read on indefinitely. */
   endOffset: number | undefined;
-  /** The leader has confirmed that the offset is in its log. Otherwise it may be beyond the end. */
+  /** Whether a successful fetch has confirmed that the consumer's offset is within the leader's log. */
   isInLog: boolean;
   /** The leader epoch of the record before the offset; undefined: no record was read. */
   lastEpoch: number | undefined;
   busy: boolean;
   failures: number;
-  /**
-   * Since when the partition is unreadable, monotonic ms; undefined: it is readable, or was not
-   * tried yet.
-   */
+  /** When fetches of this partition began to fail, on the monotonic clock. Undefined if they are not failing. */
   failsSinceMs: number | undefined;
   /** How often the batch at this position was fetched again, because it had arrived damaged. */
   refetches: number;
   /** Whether the next fetch must tell the leader that a batch has arrived corrupt. */
   mustReportDamage: boolean;
   /**
-   * The size of the last fetch response, until it is sent to the client. If the response was
-   * dropped, the next fetch waits for that much memory.
+   * The size of the last fetch response, if its records have not reached the client yet. If they
+   * are dropped to free memory, this many bytes are reserved before they are fetched again.
    */
   unsentBytes: number;
 }
@@ -120,15 +118,15 @@ export class PlainConsumer {
   #decodedBytes = DECODED_BYTES_MIN;
   #blocked = false;
   /**
-   * Runs while the client accepts no more records. When it fires, the consumer counts as stalled,
-   * and its buffered fetch responses may be dropped.
+   * Started when the client's send buffer fills up. If it fires before the buffer drains, the
+   * records prefetched for this client may be dropped to free memory.
    */
   #stallTimer: TimerHandle | undefined;
-  /** Called when the sink has room again, or the call has ended. */
+  /** Callbacks to run when the client can accept more records, or the consumer has stopped. */
   readonly #waiting: (() => void)[] = [];
   #ended = false;
   #sentCount = 0;
-  /** Responses that are not completely sent yet. */
+  /** The number of fetch responses whose records are being sent to the client right now. */
   #sending = 0;
   #receiving: Promise<void> = Promise.resolve();
 
@@ -280,8 +278,9 @@ export class PlainConsumer {
   }
 
   /**
-   * Asks the leader for each partition's start offset and, with `stop_at_end`, its end offset.
-   * Retriable errors are added to `refused`, by partition number.
+   * Asks the leader for the offset at which to start reading each partition and, if the consumer
+   * stops at the log end, for that end offset. Retriable errors are added to `refused`, by
+   * partition.
    */
   async #lookUp(
     leader: BrokerId,
@@ -311,16 +310,13 @@ export class PlainConsumer {
       const end = latest.get(position.partition);
       const start = begin.get(position.partition);
       if (end === undefined || start === undefined) continue;
-      // No record has that time or a later one: start with new records.
+      // A negative `start` means that all records are older than the requested timestamp.
       position.offset ??= start < 0 ? end : start;
       if (stopAtEnd) position.endOffset ??= end;
     }
   }
 
-  /**
-   * Fetches one partition. It is answered as soon as it has records, regardless of other
-   * partitions.
-   */
+  /** Fetches the next records of one partition from its leader, and passes them to the client. */
   async #fetch(leader: BrokerId, position: Position): Promise<void> {
     const { clock, fetchBudget } = this.#deps;
     const read = new ReadAhead(fetchBudget, () => this.#sentCount);
@@ -374,8 +370,8 @@ export class PlainConsumer {
             this.#queuedBytes -= bytes;
             return this.#receive(position, read);
           })
-          // Keep the response's memory reserved while the client accepts no more records, because
-          // the decoded records may still be waiting to be sent.
+          // Wait for the client's send buffer to drain before releasing the reserved memory,
+          // because the decoded records may still be in that buffer.
           .then(() =>
             this.#hasEnough() || this.#isAtEnd(position) ? undefined : this.#whileBlocked(),
           )
@@ -402,8 +398,8 @@ export class PlainConsumer {
   }
 
   /**
-   * Decodes a response into `read.messages`, and advances the position. Returns undefined if the
-   * response was dropped.
+   * Decodes a fetch response into `read.messages`, and advances the consumer's offset. Returns
+   * undefined if the response was discarded meanwhile to free memory.
    */
   async #decode(position: Position, read: ReadAhead): Promise<Decoded | undefined> {
     await this.#whileBlocked();
@@ -463,8 +459,9 @@ export class PlainConsumer {
   }
 
   /**
-   * Sends the decoded messages to the sink. Returns false if the unsent ones were dropped; the
-   * position is then back at the first unsent record.
+   * Sends a fetch response's decoded records to the client. If the unsent ones are discarded
+   * meanwhile to free memory, it rewinds the consumer's offset to the first of them, and returns
+   * false.
    */
   async #send(position: Position, read: ReadAhead): Promise<boolean> {
     while (read.messages.length > 0 && !this.#ended) {
@@ -481,9 +478,7 @@ export class PlainConsumer {
     return true;
   }
 
-  /**
-   * Sends one message to the sink. Returns the position after it, or undefined if it was the last.
-   */
+  /** Sends the next chunk of records to the client. Returns the offset after it, or undefined if none remain. */
   #sendNext(read: ReadAhead): NextOffset | undefined {
     const message = read.messages.shift() ?? [];
     const last = message.at(-1);
@@ -502,8 +497,8 @@ export class PlainConsumer {
   }
 
   /**
-   * Decodes the records from the position on and advances it. Returns the damage that stopped it,
-   * if any.
+   * Decodes the fetched records into `into`, and advances the consumer's offset past them. If it
+   * meets a corrupt batch, it stops and returns the error.
    */
   async #decodeAll(
     position: Position,
@@ -533,7 +528,7 @@ export class PlainConsumer {
     const name = partitionName(this.#topic.name, position.partition);
     const past = afterDamage === undefined ? '' : `; start at offset ${afterDamage} to skip it`;
     const message = `${name} at offset ${position.offset ?? 0}: the stored batch cannot be read: ${damage.message}${past}`;
-    // An unreadable batch with a valid CRC was written that way, and not damaged in transit.
+    // A bad header or CRC may be corruption in transit. With a valid CRC, refetching cannot help.
     const onTheWay = afterDamage === undefined || damage.code === 'BAD_CRC';
     return { onTheWay, error: new ReadError('damaged', damage.wireCode, message) };
   }
@@ -559,8 +554,8 @@ export class PlainConsumer {
       position.busy = true;
       position.failures = attempt + 1;
       position.failsSinceMs ??= nowMs;
-      // The next fetch response must confirm again that the consumer's offset is in the log, and
-      // that the partition is readable.
+      // The leader may have changed, so the consumer's offset is unconfirmed until a fetch
+      // succeeds.
       position.isInLog = false;
     }
     if (!this.#deps.image().topicsById.has(this.#topic.id)) {
@@ -589,7 +584,8 @@ export class PlainConsumer {
 
   #isAtEnd({ offset, endOffset, isInLog, lastEpoch }: Position): boolean {
     if (offset === undefined || endOffset === undefined) return false;
-    // Do not finish until the leader has confirmed that the last record read is still in its log.
+    // The log may have been truncated. Finish only once a fetch has validated the consumer's
+    // offset.
     if (lastEpoch !== undefined && !isInLog) return false;
     return offset === endOffset || (offset > endOffset && isInLog);
   }
@@ -635,7 +631,7 @@ interface Decoded {
 const nextBytes = ({ messages: [next = []] }: ReadAhead): number =>
   next.reduce((sum, record) => sum + sizeOf(record), 0);
 
-/** Why fetched data cannot be read; `onTheWay`: it was damaged after the leader sent it. */
+/** The error for a corrupt batch. `onTheWay` is true if it may have been corrupted in transit from the leader. */
 interface Damage {
   readonly onTheWay: boolean;
   readonly error: ApiError;
@@ -652,7 +648,7 @@ const unreadable = (name: string, why: ApiError): ReadError =>
       'record that you received, or read only the other partitions',
   );
 
-/** Wraps any error but an ApiError as UNKNOWN_SERVER_ERROR, because a retry would fail again. */
+/** Returns an ApiError unchanged, and wraps any other error as the non-retriable UNKNOWN_SERVER_ERROR. */
 export const asApiError = (error: unknown): ApiError =>
   error instanceof ApiError
     ? error

@@ -1,4 +1,4 @@
-/** Splits the records of a call for one partition into batches that the topic accepts. */
+/** Splits the records that a client sends to one partition into batches within the topic's size limit. */
 import { ApiError } from '@relevo/base/errors';
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
@@ -41,21 +41,22 @@ export interface Call {
    */
   readonly receiptTokens?: boolean;
   /**
-   * The epochs of the records' writers (such as MQTT connections), by which the leader fences
-   * replaced writers. Set it only if the request shares its batch with no other.
+   * The id and epoch of each client that these records came from, so that the leader can fence
+   * zombies, such as an MQTT connection that a newer one has replaced. Set it only if this request
+   * is not batched with others.
    */
   readonly fence?: Fence | undefined;
   /**
-   * If set, the records have failed validation for this reason. The leader then accepts them only
-   * as a retry of a batch that it has already stored. Set it only if the client has chosen the
-   * sequence numbers.
+   * The error message, if the records have failed schema validation. They still go to the leader,
+   * which reports success if they duplicate a stored batch, and refuses them otherwise. Set it only
+   * if the client has chosen the sequence numbers.
    */
   readonly invalid?: string | undefined;
 }
 
 /** The leader's answer to an append, for the records that one send request has in the batch. */
 export interface Written extends Appended {
-  /** The receipt token of each record, if the call asked for tokens. */
+  /** If requested, a token for each record, with which the client can later verify that it is still stored. */
   readonly tokens: readonly string[] | undefined;
 }
 
@@ -66,10 +67,7 @@ export interface Job {
   readonly bytes: number;
   /** `max.message.bytes` of the topic. */
   readonly batchBytesMax: number;
-  /**
-   * The state of this queued write. `withdrawn` means that its send request was already answered
-   * while the write was still waiting in the queue.
-   */
+  /** The state of this write. `withdrawn` means that it was cancelled while queued, as after a timeout. */
   state: 'queued' | 'underWay' | 'withdrawn';
   /** Reports that `records` are written. `baseOffset` is the offset of the first of them. */
   readonly resolve: (response: Written) => void;
@@ -162,8 +160,8 @@ export function buildBatch(
   crc32c: Crc32c,
 ): Uint8Array {
   const records = jobs.flatMap((job) => job.records);
-  // Allocate little spare room: the batch is a view, and a leader in this process keeps its whole
-  // buffer alive.
+  // Size the buffer tightly. If this broker is the leader, it keeps a reference to the batch, which
+  // keeps the unused part of the buffer in memory too.
   const capacity = records.reduce((sum, { bytes }) => sum + bytes, 2 * BATCH_OVERHEAD);
   const builder = new BatchBuilder(capacity);
   for (const { key, value, headers, timestampMs } of records) {

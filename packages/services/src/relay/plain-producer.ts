@@ -108,7 +108,7 @@ export class PlainProducer {
     };
     if (numbers !== undefined) return this.#sendNumbered(topic, call, records, numbers);
     const jobs = this.#enqueue(topic, call, records);
-    // At the timeout, fail the parts of the call that are still queued.
+    // At the timeout, fail those of the request's batches that were not sent to a leader yet.
     const timer = timers.after(timeoutMs, () => jobs.forEach((each) => each.giveUp()));
     try {
       const receipts: Receipt[] = [];
@@ -179,8 +179,8 @@ export class PlainProducer {
   }
 
   /**
-   * Chooses how the next send is divided into partitions and batches. Each call moves on to the
-   * next partition for records without a key.
+   * Returns the parameters for splitting one produce request into batches. Its records without a
+   * key all go to one partition, which is chosen round-robin per request.
    */
   layoutOf(topic: LiveTopic): Layout {
     const partitions = topic.partitions.length;
@@ -227,7 +227,7 @@ export class PlainProducer {
     throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
   }
 
-  /** Queues all records of the call, or throws and queues none if there is no room. */
+  /** Adds a request's records to their partitions' write queues. If any queue is full, throws and adds none. */
   #enqueue(topic: LiveTopic, call: Call, records: readonly PlainRecord[]): Enqueued[] {
     const portions = this.#portions(topic, records);
     assertRoomInAll(this.#held, portions);
@@ -256,8 +256,8 @@ export class PlainProducer {
   }
 
   #lane(topic: LiveTopic, partition: number): Lane {
-    // The key includes the topic's name, because receipts contain it, and a restored topic may have
-    // a new name.
+    // The topic id alone is not enough for the map key: a deleted topic can be restored with the
+    // same id under a new name, and acknowledgements must carry that new name.
     const key = `${topic.id}/${topic.name}/${partition}`;
     let lane = this.#lanes.get(key);
     if (lane === undefined) {
@@ -282,10 +282,7 @@ export class PlainProducer {
     this.#forgetIfDeleted(lane);
   }
 
-  /**
-   * Removes a partition's idle write queue (lane) if its topic is deleted. Otherwise it is kept,
-   * with its producer id.
-   */
+  /** Removes a partition's write queue (`lane`) if the queue is idle and its topic has been deleted. */
   #forgetIfDeleted(lane: Lane): void {
     if (lane.busy || this.#deps.image().topicsById.has(lane.topicId)) return;
     this.#lanes.delete(lane.key);

@@ -1,7 +1,7 @@
 /**
- * The queue of records for one partition. A job is *held* from `push` to `release`, also while it
- * is in flight. The amount held is limited for each partition and for the broker, because a
- * partition may be without a leader until its clients' timeouts pass.
+ * The queue of writes (jobs) that wait to be sent to one partition's leader. Its size is limited
+ * per partition and per broker, because writes pile up while a partition has no leader. A write
+ * counts towards those limits from `push` until `release`, even while it is in flight.
  *
  *     push ──> queued ──take──> in flight ──> release
  *                └───withdraw──> release, when it is removed from the queue
@@ -39,9 +39,7 @@ export class JobQueue {
   #jobs = 0;
   #bytes = 0;
 
-  /**
-   * `name` is the partition's name. `all` counts what the queues of all partitions hold together.
-   */
+  /** `name` is the partition's name. `all` is the broker-wide byte counter that all partitions' queues share. */
   constructor(name: string, all: Held) {
     this.#name = name;
     this.#all = all;
@@ -94,7 +92,7 @@ export class JobQueue {
     return wanted;
   }
 
-  /** Removes a queued produce job whose caller was already answered, so that it is not written. */
+  /** Cancels a write that is still queued, for example because its request has timed out. */
   withdraw(job: Job): void {
     assert(job.state === 'queued', 'only a queued job can be withdrawn', { state: job.state });
     job.state = 'withdrawn';

@@ -1,4 +1,4 @@
-/** Divides the records of a call among partitions and batches. */
+/** Assigns the records of a produce request to partitions, and splits them into batches. */
 import { ApiError } from '@relevo/base/errors';
 import { partitionForKey } from '@relevo/record/murmur2';
 import { jobRecord, runsOf } from './plain-jobs.ts';

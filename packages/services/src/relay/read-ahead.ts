@@ -15,10 +15,7 @@ export class ReadAhead {
   messages: (readonly ConsumedRecord[])[] = [];
   readonly fetched: Reservation;
   readonly decoded: Reservation;
-  /**
-   * The memory reserved for the next message to the client. It is held until the client's outgoing
-   * stream accounts for that message.
-   */
+  /** The memory reserved for the next chunk of records, until the chunk is passed to the client's stream. */
   readonly response: Reservation;
 
   constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {
@@ -27,7 +24,7 @@ export class ReadAhead {
     this.response = responses.reservation(rank);
   }
 
-  /** Lets the response be dropped if other consumers need its memory, until `resumed` is called. */
+  /** Call this when the client stops reading. The fetched records may then be dropped if others need the memory. */
   stalled(onDropped: () => void): void {
     if (this.answer === undefined) return;
     const reclaim = (): void => {

@@ -20,10 +20,10 @@ export interface PlainRecord {
   readonly partition?: number | undefined;
 }
 
-/** The trace context of a call. Records that have none of their own get it. */
+/** The W3C trace context of a produce request. It is added as headers to records that have no trace context. */
 export interface Trace {
   readonly headers: Readonly<Record<string, string>>;
-  /** Called once if the trace context is left out, because it would make records too large. */
+  /** Called once if some records get no trace headers, because those would make the records too large. */
   readonly onNoRoom: () => void;
 }
 
@@ -34,7 +34,7 @@ export interface SendRequest {
   readonly acks?: number | undefined;
   /** How long to keep trying. Default, or 0: 30 s. */
   readonly timeoutMs?: number | undefined;
-  /** Adds a token to each receipt. */
+  /** Whether to return a token for each record, with which the client can later verify that it is still stored. */
   readonly receiptTokens?: boolean;
   /**
    * Set `producerId`, `producerEpoch`, `partition` and `sequence` together to make the call
@@ -85,13 +85,11 @@ export interface RecordSink {
    */
   records(records: readonly ConsumedRecord[]): boolean;
   /**
-   * Reports that all records below `next` were sent. `next` also passes markers and aborted
-   * records.
+   * Reports the offset at which to resume the partition. It can be further on than the last
+   * delivered record, because transaction markers and aborted records are skipped.
    */
   advanced?(next: NextOffset, partition: number): void;
-  /**
-   * Asks a full sink to drop the records that it holds, because other consumers need the memory.
-   */
+  /** Asks the receiver to drop the records buffered for a stalled client, because others need the memory. */
   reclaim?(): void;
   /** The last call that the sink gets. Without an error, all requested records were sent. */
   end(error?: ApiError): void;
@@ -103,12 +101,9 @@ export interface Consumer {
   stop(): void;
 }
 
-/** An error that ends a consumer. Its code names only the cause, and `kind` says how to go on. */
+/** An error that ends a consumer because a partition is unavailable, or a record is corrupt or too large. */
 export class ReadError extends ApiError {
-  /**
-   * After `unavailable`, try again. For `damaged` and `tooLarge`, the message says where to
-   * continue.
-   */
+  /** `unavailable` can be retried. For the other kinds, the error message tells how to skip the bad records. */
   readonly kind: 'unavailable' | 'damaged' | 'tooLarge';
 
   constructor(kind: ReadError['kind'], code: ErrorCode, message: string) {
@@ -119,7 +114,7 @@ export class ReadError extends ApiError {
 
 /** The error for a consumer that has received records which were since truncated from the log. */
 export class LogTruncated extends ApiError {
-  /** The offset of the first record that has replaced the lost records. */
+  /** The offset at which the log was truncated. Records that the consumer got from this offset on are lost. */
   readonly offset: number;
 
   constructor(partitionName: string, offset: number) {

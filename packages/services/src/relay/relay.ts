@@ -1,6 +1,7 @@
 /**
- * Produces and consumes plain records through this broker, wherever the leaders are. Callers are
- * authorized here: their requests are merged on the way, so a leader cannot tell them apart.
+ * A producer and consumer inside the broker, for clients that do not connect to partition leaders
+ * themselves. Clients are authorized here, because their requests are merged before they reach a
+ * leader.
  */
 import type { Component } from '@relevo/node/component';
 import type { Caller } from '../core/caller.ts';
@@ -75,7 +76,7 @@ export class Relay implements Component {
     };
     const begin = async (): Promise<void> => {
       this.#deps.access.check(caller, 'fetch', 'topic', request.topic);
-      // An unknown topic or partition may just have been created through another broker.
+      // Refresh the metadata if the topic or a partition is unknown: it may just have been created.
       await (this.#isKnown(request) ? undefined : this.#deps.untilCurrent());
       if (!this.#consumers.has(consumer)) return;
       reader = new PlainConsumer(this.#deps, caller, request, {

@@ -1,4 +1,4 @@
-/** Adds the trace context of a call to its records. */
+/** Adds a produce request's W3C trace context to its records, as headers. */
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';

@@ -1,21 +1,22 @@
 /**
- * Fences writers that share batches, such as MQTT connections: once a leader has seen an epoch of a writer, it appends
- * nothing of a lower one.
+ * Fences zombie writers, such as an MQTT connection that a newer one has replaced. Many writers
+ * share a batch, so each has its own epoch. A leader refuses epochs below the highest that it has
+ * seen for that writer.
  *
- * The epochs are only in memory. So an append carries a guard, as in KIP-890: a token that becomes
- * invalid when the leader forgets the epochs or the leader epoch changes. The sending broker gets
- * the guard, then has the coordinators confirm that its writers are not replaced, and then appends.
- * A writer's replacement thus starts after the guard was issued. Once it has written, either the
- * leader knows its epoch or the guard is invalid.
+ * The leader keeps these epochs only in memory. So each append carries a guard, as in KIP-890: a
+ * token that becomes invalid when the leader forgets the epochs or the leader epoch changes. The
+ * sending broker first gets a guard, then has the coordinators confirm that its writers are
+ * current, and then appends. If a writer is replaced after that check and its successor writes
+ * first, the leader either knows the higher epoch or rejects the guard.
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
 import type { Fence } from '@relevo/node/peers/leaders';
 
 /**
- * Limit for the memory in which a leader keeps the fencing epochs of writers, such as MQTT
- * connections. Above it all are forgotten, and sending brokers must ask the coordinators again
- * whether their writers were replaced.
+ * Memory limit for the epochs by which a leader fences zombie clients, such as replaced MQTT
+ * connections. Above it the leader forgets all epochs, and the brokers that forward writes must
+ * first confirm with the coordinators that their clients are still current.
  */
 const BYTES_MAX = 32 * 1024 * 1024;
 const WRITER_BYTES = 80;
@@ -46,9 +47,10 @@ export class WriterEpochs {
     }
     if (guard === undefined || writers.every(([id, epoch]) => this.#epochs.get(id) === epoch))
       return undefined;
-    // A writer's epoch is older than the one remembered here. Forget all remembered epochs, which
-    // makes senders ask the writers' coordinators again who was replaced. Simply refusing would
-    // lock out a valid writer whose coordinator has lost its epochs.
+    // A client's epoch is lower than one seen before. It is either a zombie, or a valid client
+    // whose coordinator has lost its state, and must not be locked out forever. So refuse this
+    // batch and forget all epochs, which makes the sending brokers check their clients with the
+    // coordinators.
     this.#forget();
     return this.#guard(leaderEpoch);
   }

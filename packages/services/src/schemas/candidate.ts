@@ -98,7 +98,7 @@ export class Candidate {
     return importsOf(this.state, this.#offer);
   }
 
-  /** The latest version that has this schema. */
+  /** Returns the subject's latest version that equals the submitted schema, or undefined if there is none. */
   registered(withDeleted = false): SchemaVersion | undefined {
     const { text, references } = this.#offer;
     const same = this.#eligible(
@@ -111,11 +111,10 @@ export class Candidate {
   }
 
   /**
-   * Searches the subject for a version that equals the submitted schema in meaning but not in text;
-   * `registered` then returns that version. For instance, Java's generated Avro classes inline
-   * their references. With `isLookUp`, meaningless differences in order are ignored too, which is
-   * safe because a lookup registers nothing. They are also ignored for unchecked versions, whose
-   * formatting is not canonical.
+   * Searches the subject for a version that differs from the submitted schema only in form, and
+   * remembers it as the match. For example, Java's generated Avro classes inline referenced
+   * schemas. Meaningless differences in order are ignored too, if the request is only a lookup or
+   * the stored version was imported without validation.
    */
   *findEquivalent(
     parsed: ParsedSchemas,
@@ -144,9 +143,9 @@ export class Candidate {
   }
 
   /**
-   * Returns the subject's versions that pass `isWanted` and match the request's other fields: live
-   * ones first, and the latest first. A request without metadata or rules, as serializers send it,
-   * matches any.
+   * Returns the subject's versions that pass `isWanted` and match the request's schema type. They
+   * must also match its version, id, GUID, metadata and rules, where it gives those. The newest
+   * come first, and soft-deleted ones last.
    */
   #eligible(withDeleted: boolean, isWanted: (stored: StoredSchema) => boolean): SchemaVersion[] {
     const offer = this.#offer;
@@ -171,8 +170,9 @@ export class Candidate {
   }
 
   /**
-   * Returns the schema in its stored form. A new version without metadata or rules inherits them:
-   * losing a rule could switch off the encryption in clients.
+   * Returns the schema in its stored form. If it has no metadata or rules, it inherits those of the
+   * subject's latest version. Otherwise registering it could drop a rule that makes clients encrypt
+   * fields.
    */
   toStored({ hash }: Cryptography): StoredSchema {
     const { state } = this;
@@ -195,8 +195,8 @@ export class Candidate {
   }
 
   /**
-   * Lists the offered schema's incompatibilities with the version `only`, or else with the versions
-   * that the subject's compatibility level asks for.
+   * Lists the submitted schema's incompatibilities with the subject's existing versions, according
+   * to the subject's compatibility level. If `only` is given, it compares with just that version.
    */
   *incompatibilities(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
     const own = comparable(this.#schema);
@@ -225,8 +225,8 @@ export class Candidate {
   }
 
   /**
-   * Lists warnings about reading the data of earlier versions with the offered schema. A warning
-   * that holds for several versions names the latest.
+   * Lists warnings about using the submitted schema to read data written with earlier versions. A
+   * warning that applies to several versions is listed once, for the newest of them.
    */
   *warnings(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
     const found = new Map<string, string>();

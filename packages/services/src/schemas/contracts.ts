@@ -40,10 +40,7 @@ export function meansSame(offered: string, stored: string): boolean {
   return essence(offered) === essence(stored);
 }
 
-/**
- * Sets the property `confluent:version` in a schema's metadata. A missing property is added only if
- * `isRequired` is true.
- */
+/** Updates `confluent:version` in a schema's metadata. With `isRequired`, also adds the property if it is absent. */
 export function withVersion(metadata: string, version: number, isRequired: boolean): string {
   const all = JSON.parse(metadata || '{}') as { readonly properties?: object };
   const properties = { ...all.properties };

@@ -62,8 +62,8 @@ interface Parsed {
 }
 
 /**
- * Parses a schema together with those that it refers to. Throws INVALID_SCHEMA if they are missing
- * or too large. It also throws if the parser refuses the schema, unless that `mayBeUnchecked`.
+ * Parses a schema with the schemas that it references. Throws INVALID_SCHEMA if any is missing or
+ * they are too large. The option `mayBeUnchecked` tolerates a schema that the parser rejects.
  */
 export function parseWithImports(
   state: SchemasState,

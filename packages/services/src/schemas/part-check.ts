@@ -55,7 +55,7 @@ export interface Mismatch {
 
 interface Named {
   readonly schema: Schema;
-  /** The subjects that have this schema in a version that is not deleted, without their context. */
+  /** The subjects under which this schema is registered and not deleted, without any `:.context:` prefix. */
   readonly subjects: ReadonlySet<string>;
   /** Whether the producer may read the schema and its references, so that an error may quote them. */
   readonly isShown: () => boolean;
@@ -67,7 +67,7 @@ export class PartCheck {
   readonly #parsed: ParsedSchemas;
   readonly #mayRead: MayRead;
   readonly #subject: string;
-  /** The registry context (namespace) in which schemas are looked up. Undefined means any that has the subject. */
+  /** The registry context (namespace) in which schema ids are looked up. If undefined, contexts are searched. */
   readonly #context: string | undefined;
   readonly #named = new Map<SchemaId, Named>();
   #latest: ReturnType<typeof versionsOf> | undefined;

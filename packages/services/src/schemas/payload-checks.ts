@@ -71,9 +71,9 @@ export class PayloadChecks {
   }
 
   /**
-   * Validates unbatched records against their topic's schemas, counts the invalid ones, and returns
-   * the error if they are refused. If it needs current metadata, it retries through a controller
-   * failover, because clients without an SDK may not retry.
+   * Validates records against their topic's schemas, and counts the invalid ones. Returns an error
+   * if the write must be refused. It retries through a controller failover, because simple clients,
+   * such as HTTP scripts, may not retry by themselves.
    */
   async refusalOf(
     caller: Caller,
@@ -118,15 +118,17 @@ export class PayloadChecks {
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       if (rules.some(({ refuses }) => refuses)) return () => error;
-      // If the topic only counts invalid records, a check that fails must not fail the write.
+      // Validation could not be completed. Allow the write: this topic accepts invalid records
+      // anyway.
       violations.missed(topic, error);
       return undefined;
     }
   }
 
   /**
-   * Checks all records against their schemas. Returns undefined if newer metadata could make an
-   * invalid record valid, unless `isCurrent` says that the metadata is up to date.
+   * Validates all records against their schemas. Returns undefined if a record may have failed only
+   * because this broker's metadata is stale. The caller then refreshes it, and retries with
+   * `isCurrent`.
    */
   *#scan(
     caller: Caller,

@@ -40,9 +40,7 @@ export interface Deletion {
   readonly permanent: boolean;
 }
 
-/**
- * A change of a subject's settings. An absent setting stays, and an empty one is inherited again.
- */
+/** A change of a subject's settings. An omitted setting is left unchanged, and '' resets one to its default. */
 export type SettingsChange = { readonly [Name in SubjectSettingName]?: string | undefined } & {
   readonly subject: string;
   readonly force?: boolean;
@@ -107,8 +105,8 @@ export class SchemaChanges {
     if (subject !== ALL_SUBJECTS) checkSubject(subject, { orContext: true });
     if (!isDefaults) access.check(caller, 'alterSettings', 'subject', subject);
     const values = checkedSettings(request);
-    // IMPORT mode needs the right on the cluster too: an import chooses ids, which all subjects
-    // share.
+    // Changing registry defaults or enabling IMPORT mode needs a cluster-level ACL. IMPORT lets a
+    // client choose schema ids, which affects other subjects too.
     if (isDefaults || values.get('mode') === 'IMPORT')
       access.check(caller, 'alterSettings', 'cluster');
     const changing = this.#untilDecided(async () => {
@@ -186,8 +184,8 @@ export class SchemaChanges {
 }
 
 /**
- * Returns the numbers of the versions that the request deletes. Throws if a permanent deletion does
- * not follow a soft one.
+ * Returns the version numbers that the request deletes. Throws if it permanently deletes a version
+ * that was not soft-deleted first.
  */
 function deletedBy(state: SchemasState, request: Deletion): number[] {
   const { subject, version, permanent } = request;

@@ -75,9 +75,8 @@ export interface SchemaQuery {
   readonly serialized?: boolean;
   readonly resolved?: boolean;
   /**
-   * A schema id can be registered under several subjects. If this is one of them, the response
-   * gives its version, by which clients choose migration rules. It also selects the registry
-   * context (namespace) of the id.
+   * For a lookup by schema id: the subject whose name and version to return, if the schema is
+   * registered under several. The id is looked up in this subject's registry context (namespace).
    */
   readonly preferredSubject?: string;
   /** The topic being read or written. It selects the registry context (namespace), unless the subject names one. */
@@ -135,7 +134,7 @@ export class Schemas {
     return this.formatted(caller, found, query, state);
   }
 
-  /** Returns `found` with its text in the form that the query asks for, resolved or serialized. */
+  /** Returns the schema with its text converted as the query asks: with references inlined, or binary in base64. */
   async formatted(
     caller: Caller,
     found: VersionedSchema,
@@ -157,8 +156,8 @@ export class Schemas {
   }
 
   /**
-   * Returns a parsed schema, for decoding and encoding in the broker. Run that work in
-   * `ThreadBudget`.
+   * Returns a parsed schema, with which the broker can encode and decode records. Callers should do
+   * that through `ThreadBudget`, so that they do not block the event loop.
    */
   async parsed(
     caller: Caller,
@@ -173,7 +172,7 @@ export class Schemas {
     return { ...found, schema: await this.#parse(state, found) };
   }
 
-  /** The versions with this schema that the caller may read. A GUID is found in all contexts. */
+  /** Lists the subject versions under which a schema is registered, omitting subjects the caller may not read. */
   async uses(caller: Caller, query: SchemaQuery): Promise<SchemaVersion[]> {
     await this.#current();
     const [state, { id, guid, context }] = await this.#find(caller, query);
@@ -255,8 +254,8 @@ export class Schemas {
   }
 
   /**
-   * Authorizes and parses a schema that a client offers. A request that has only metadata or rules
-   * means the latest schema of its subject.
+   * Authorizes and parses a schema that a client has submitted. If the request has metadata or
+   * rules but no schema text, the text of the subject's latest version is used.
    */
   async candidate(caller: Caller, given: NewSchema, search: Search = {}): Promise<Candidate> {
     const { access, threadBudget, parsed } = this.#deps;
@@ -392,7 +391,7 @@ function hasPrefix(subject: string, prefix: string): boolean {
   );
 }
 
-/** Throws unless `subject` is a valid name. With `orContext`, a context alone is valid too. */
+/** Throws unless `subject` is a valid name. `orContext` also allows a bare namespace prefix, such as `:.prod:`. */
 export function checkSubject(
   subject: string,
   { orContext = false }: { readonly orContext?: boolean } = {},

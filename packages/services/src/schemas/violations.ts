@@ -103,7 +103,7 @@ export class Violations {
 const producerKey = ({ user, clientId, host, protocol }: Violation): string =>
   JSON.stringify([user, clientId, host, protocol]);
 
-/** Adds a later violation to the sum under `key`, and moves that entry to the end of the map. */
+/** Adds to the count of invalid records under `key`, and moves that entry to the end of the map (LRU order). */
 function addTo(sums: Map<string, Violation>, key: string, later: Violation): void {
   const records = later.records + (sums.get(key)?.records ?? 0);
   sums.delete(key);

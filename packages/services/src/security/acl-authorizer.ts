@@ -4,8 +4,8 @@
  *
  * It differs from Kafka in four ways. A user also gets the ACLs of its roles. The audit log and
  * MQTT's internal topics need an ACL with their exact name. An MQTT message is subject to the ACLs
- * of both its MQTT topic name and the Kafka topic that stores it. Derived data has the rights of
- * its origin.
+ * of both its MQTT topic name and the Kafka topic that stores it. A topic that holds data copied
+ * from other topics or groups is subject to their ACLs too.
  */
 import { CLUSTER_NAME, coversAction, coversName } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
@@ -77,8 +77,9 @@ export class AclAuthorizer implements Authorizer {
         }
       }
     }
-    // A deny ACL on the original data also covers resources that hold copies of it. The exception
-    // is an explicit allow ACL on a coordinator's internal topic, which mirroring clusters need.
+    // A deny ACL on a topic or group also applies to topics that hold copies of its data, such as
+    // the internal topic of committed offsets. An explicit allow ACL on such an internal topic
+    // overrides that, so that another cluster can mirror it.
     if (inherited?.rule?.deny === true && !(allowing && readsAllState(right))) return inherited;
     const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
     allowing ??= inherited?.rule;
@@ -88,9 +89,9 @@ export class AclAuthorizer implements Authorizer {
   }
 
   /**
-   * For a resource that holds data of other resources, such as the topic of committed offsets,
-   * checks the caller's access to those others. Returns undefined if only the resource's own ACLs
-   * matter.
+   * Some topics hold data about other topics or groups, as the topic of committed offsets does. For
+   * such a resource, this checks the caller's access to the topics or groups that the data came
+   * from. Returns undefined if only the resource's own ACLs matter.
    */
   #verdictOnOrigin(
     caller: Subject,
@@ -105,8 +106,8 @@ export class AclAuthorizer implements Authorizer {
       .flatMap((principal) => byPrincipal.get(principal) ?? [])
       .find((one) => one.deny && concernsState(one) && applies(one, one.action, caller));
     if (rule !== undefined) return { allowed: false, rule };
-    // If resources without ACLs are open to all, any ACL on a topic can shut this caller out, so
-    // check those topics.
+    // This internal topic has data about all topics. It must not be open to everyone just because
+    // it has no ACLs, if there is a topic with ACLs that the caller may not read.
     for (const one of this.#allowsUnnamed ? source.acls.values() : [])
       if (
         one.type === 'topic' &&
@@ -140,15 +141,15 @@ export class AclAuthorizer implements Authorizer {
 
   allowsSome(caller: Subject, action: Action, type: ResourceType): boolean {
     const principals = this.#principalsOf(caller);
-    // Try the empty resource name first. No ACL can name it, so it tests whether the caller may use
-    // resources that have no ACL of their own.
+    // First test whether the caller may use an arbitrary resource, as through a wildcard ACL. The
+    // empty name stands for such a resource, because no ACL can have that name.
     if (principals === 'super' || this.allows(caller, action, type, '')) return true;
     const rules = principals
       .flatMap((principal) => this.#index.byPrincipal.get(principal) ?? [])
       .filter((rule) => rule.type === type && applies(rule, action, caller));
     const denials = rules.filter(({ deny }) => deny);
-    // Look for an allow rule that no deny rule cancels. A prefix is tested with a character
-    // appended, so that denying only the literal name does not cancel the whole prefix.
+    // Look for an allow ACL that no deny ACL cancels. Denying the literal name `foo` must not
+    // cancel an allow for the prefix `foo`, so that prefix is tested as the longer name `foo\0`.
     return rules.some(
       ({ deny, name, prefixed }) =>
         !deny && !denials.some((denial) => coversName(denial, prefixed ? `${name}\0` : name)),
@@ -160,8 +161,8 @@ export class AclAuthorizer implements Authorizer {
   }
 
   /**
-   * Decides on an MQTT filter when an operator asks about rights. Such a filter may have
-   * placeholders, and no client id is known.
+   * Answers an operator's query whether a user may access an MQTT topic filter. The query has no
+   * MQTT client id, so client id placeholders in the filter and in ACLs are left unexpanded.
    */
   #verdictOnFilter(caller: Subject, action: Action, name: string): Verdict {
     const clientId = CLIENT_ID_PLACEHOLDER;
@@ -200,8 +201,8 @@ export class AclAuthorizer implements Authorizer {
       allowing.find(([named]) => named === '*' || !denied.some((one) => namesAll(one, named))) ??
       [];
     if (rule !== undefined) return { allowed: true, rule };
-    // A Kafka topic without ACLs may be open to everybody. But access to the Kafka topic is not
-    // enough for MQTT topic names that have ACLs of their own.
+    // No ACL allows the access explicitly. Allow it only if the underlying Kafka topic is open to
+    // everyone, and no MQTT ACL of any user covers these MQTT topics.
     return ofTopic.allowed && !this.#index.hasMqttRule(filter, forbids) ? ofTopic : NO_RULE;
   }
 
@@ -307,7 +308,7 @@ class RuleIndex {
     return this.#patterns.has(patternKey('mqttTopic', filter, false));
   }
 
-  /** The rules of each pattern that matches the resource. */
+  /** Returns the ACLs that match a resource by literal name, wildcard or prefix: one entry per resource pattern. */
   matching(type: ResourceType, name: string): ByPrincipal[] {
     const keys = [patternKey(type, name, false), patternKey(type, '*', false)];
     for (const length of this.#prefixLengths) {

@@ -50,8 +50,8 @@ export interface Security extends SecurityServices {
   readonly access: Access;
   readonly admitMonitor: (origin: Origin, authorization: string | undefined) => Promise<void>;
   /**
-   * Ends the sessions that lose their login or a right. It must start before the listeners, and see
-   * each cluster image before the services do.
+   * Ends client sessions whose credentials or permissions are revoked. It must start before the
+   * network listeners, and must get each metadata update before the services that answer clients.
    */
   readonly revocations: Component;
   /**
@@ -61,7 +61,7 @@ export interface Security extends SecurityServices {
   readonly auditLog: Component;
 }
 
-/** Creates a node's security services. A `given` authorizer replaces the ACLs and `acl.mode`. */
+/** Creates a node's security services. A custom authorizer, if passed, is used instead of ACLs and `acl.mode`. */
 export function createSecurity(
   config: NodeConfig,
   deps: SecurityDeps,
@@ -162,8 +162,8 @@ export function createSecurity(
 }
 
 /**
- * Makes the access check for a node's metrics and warnings. An HTTP listener without logins is open
- * to all who reach it.
+ * Returns a function that authorizes HTTP requests for a node's metrics and warnings. If the HTTP
+ * listener has no authentication configured, it allows everyone.
  */
 const monitorGate =
   (

@@ -1,4 +1,4 @@
-/** Identifies resources that hold data from other resources, and so are also subject to the ACLs of those. */
+/** Identifies topics that hold data copied from other topics or groups, and so inherit the originals' ACLs. */
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
@@ -10,7 +10,10 @@ import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 
 const STATE_TOPICS = new Set([GROUPS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, KEYS_TOPIC]);
 
-/** For a `stranded.*` topic (records saved from another topic) or its subject, returns the original's name. */
+/**
+ * A `stranded.*` topic holds records that were saved from another topic. Given such a topic or its
+ * schema subject, returns the name of the original topic or subject, and otherwise undefined.
+ */
 export function originOf(
   { type, name }: Right,
   image: () => Pick<ClusterImage, 'topicsByName'>,
@@ -34,5 +37,5 @@ export const concernsState = (rule: Acl): boolean =>
   !rule.name.startsWith('__') &&
   (coversAction(rule, 'read') || coversAction(rule, 'describe'));
 
-/** Whether an ACL explicitly targets internal (`__`) or `stranded` names, unlike a wildcard or a shorter prefix. */
+/** Whether the ACL's resource name starts with `__` or `stranded`, the prefixes of topics that brokers create. */
 export const namesDerived = ({ name }: Acl): boolean => /^(__|stranded)/.test(unqualified(name));

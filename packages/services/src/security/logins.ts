@@ -26,8 +26,8 @@ export const LOGIN_BYTES_MAX: number = 64 * 1024;
 /** The time that a new client has to complete its login. */
 export const LOGIN_TIMEOUT_MS = 30_000;
 /**
- * A login waits for the delays caused by failed logins of the same user and address. If it would
- * have to wait for more than this many, it is refused.
+ * Each failed login delays further attempts by the same user from the same address. An attempt that
+ * has already waited through this many such delays is refused.
  */
 const WAITS_MAX = 50;
 const TICKET_PREFIX = 'relevo.';
@@ -218,8 +218,8 @@ export class Logins {
       loginRefusal('wrong user name or password'),
       exists ? user : undefined,
     );
-    // If the cluster awaits a restore from backup, which may bring this user back, throw a
-    // retriable error instead.
+    // While the cluster waits to be restored from a backup, this user may just not be restored yet.
+    // So throw a retriable error instead of "wrong password".
     if (!passwords.isAdmin(user)) this.#deps.sessions.checkServesClients('LOGIN_UNAVAILABLE');
     throw refusal;
   }

@@ -61,8 +61,9 @@ export class Quotas {
     const quota = this.#find(caller, name);
     if (quota === undefined) return 0;
     const { user, clientId, ip, rate } = quota;
-    // A default quota is counted separately for each user, client id or address. A changed rate
-    // starts a new count.
+    // Build the key under which usage is tracked. Under a default quota (an empty name), each user,
+    // client id or IP gets its own key. The key includes the rate, so changing a quota resets
+    // usage.
     const key =
       rate +
       quotaKey({
@@ -91,7 +92,7 @@ export class Quotas {
     }
   }
 
-  /** How long the caller must still wait. Throws THROTTLING_QUOTA_EXCEEDED if that is above `maxMs`. */
+  /** Returns the client's remaining throttle time. Throws THROTTLING_QUOTA_EXCEEDED if it is above `maxMs`. */
   delayMs(caller: Caller, name: QuotaName, maxMs: number = Infinity): number {
     const delayMs = this.charge(caller, name, 0);
     if (delayMs <= maxMs) return delayMs;
@@ -99,15 +100,15 @@ export class Quotas {
     throw new ApiError('THROTTLING_QUOTA_EXCEEDED', message);
   }
 
-  /** Counts a new connection, and returns how long it must wait. Throws like `delayMs`. */
+  /** Counts a new connection against its rate quota, and returns the throttle time. Throws if that is too long. */
   connect(caller: Caller): number {
     this.delayMs(caller, 'connection_creation_rate', CONNECTION_DELAY_MAX_MS);
     return this.charge(caller, 'connection_creation_rate', 1);
   }
 
   /**
-   * Finds the quota that applies, in Kafka's order: the user counts before the client id, and a
-   * name before a default.
+   * Finds the quota that applies, with Kafka's precedence: user quotas win over client id quotas,
+   * and a quota for a specific user or client id wins over the default one.
    */
   #find(caller: Caller, name: QuotaName): Quota | undefined {
     const { quotas } = this.#deps.image();
@@ -122,7 +123,7 @@ export class Quotas {
   }
 }
 
-/** The bytes of batches, keys and values in a message of any protocol. */
+/** Sums the sizes of all byte arrays, such as batches, keys and values, in a request or response object. */
 export function payloadBytes(message: unknown): number {
   if (message instanceof Uint8Array) return message.length;
   if (typeof message !== 'object' || message === null) return 0;

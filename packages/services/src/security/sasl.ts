@@ -116,8 +116,8 @@ const scram =
     const next: SaslStep = async (final) => {
       const [, signed, binding, echoed, proof = ''] = SCRAM_FINAL.exec(final) ?? [];
       if (binding !== base64(Buffer.from(header))) throw refused();
-      // Some clients repeat their own nonce before the combined one. The Kafka door lists this as
-      // the workaround `repeated_nonce`.
+      // The client must echo the combined client and server nonce. librdkafka before 2.6.1 wrongly
+      // puts the client nonce in front of that once more, so accept this form too.
       const hasRepeatedNonce = echoed === theirs + nonce;
       if (echoed !== nonce && !hasRepeatedNonce)
         throw refused('the nonce is from another login: a SCRAM exchange cannot be replayed');

@@ -72,9 +72,9 @@ export class SecurityAdmin {
   }
 
   /**
-   * Commits the records that `decide` makes from the current state, all or none. They must belong
-   * to `parts`, for which the caller is authorized. `changeId` is the same in all of a client's
-   * attempts, or empty if the client has no such id.
+   * Atomically applies the changes of users, ACLs or quotas that `decide` returns. `parts` must
+   * list the kinds of data that change, and is used for authorization. `changeId` identifies the
+   * request across a client's retries, and may be empty.
    */
   async alter(
     caller: Caller,
@@ -95,12 +95,14 @@ export class SecurityAdmin {
       records.filter(({ kind }) => kind !== 'userDeletion').length,
       CHANGES_MAX,
     );
-    // Whether the change takes a claim (an optimistic lock). A revocation that finds nothing to
-    // remove still takes one, so that a delayed grant cannot be applied after it.
+    // Whether to take the controller's optimistic lock, which invalidates older requests in flight.
+    // Even a revocation that removes nothing takes it, so that a delayed grant cannot apply
+    // afterwards.
     const claims =
       records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
-    // A request with a `changeId` may be a retry. Ask the controller even if nothing is left to
-    // change, because the earlier attempt's change may not have reached all brokers yet.
+    // Return early if nothing changes, unless the request may be a retry (it has a `changeId`). A
+    // retry still goes to the controller, as the first attempt may not have reached all brokers
+    // yet.
     if (!claims && changeId === '') return;
     const id = changeId || base64(random.bytes(16));
     const outcome = (claims ? controller.for(caller) : controller).alterSecurity(
@@ -148,8 +150,9 @@ export class SecurityAdmin {
   }
 
   /**
-   * Returns the records that delete the users, so that a later user of the same name inherits
-   * nothing. ACLs that deny stay, because a certificate or token may have the name too.
+   * Returns the metadata records that delete the users with their passwords, roles, quotas and
+   * allow ACLs. Deny ACLs are kept, because a client may still log in under that name with a
+   * certificate or token.
    */
   deletionOf(
     users: readonly string[],

@@ -1,14 +1,12 @@
 /**
- * Tracks the open connections and streams (sessions) of authenticated clients. The table shows why
- * a session is ended, and when:
+ * Tracks the open connections and streams (sessions) of authenticated clients, so that revoked
+ * access really ends (invariant A1). A session is ended:
  *
- *     its password is deleted or changed     with the change of the metadata
- *     a right that it has read with is lost  the same, so waiting fetches and locks of jobs end too
- *     its token expires                      at the next sweep
- *     this node may have missed a change     after `security.stale.metadata.max.ms` without proof that it is current
- *
- * A valid broker lease does not prove that the metadata is current, because heartbeats and metadata
- * come on different streams. All this upholds invariant A1: what was revoked gives no more access.
+ * - at once, if its password is deleted or changed, or it loses a read permission that it has used;
+ * - at the next periodic check, if its token has expired;
+ * - if this node may have missed a revocation, because it could not confirm for
+ *   `security.stale.metadata.max.ms` that its metadata is up to date. Successful heartbeats do not
+ *   confirm that, because they use a different stream than the metadata.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -43,14 +41,14 @@ export interface Session {
    * of this object.
    */
   readonly principal: Principal;
-  /** Continues with a new login of the same user. */
+  /** Updates the session after its user has re-authenticated. */
   renew(login: Login): void;
   close(): void;
 }
 
 export interface SessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly isBroker: boolean;
-  /** Whether `backup.restore.wait` keeps clients away now. Default: never. */
+  /** Whether the cluster refuses clients because it is waiting to be restored from a backup. Default: false. */
   readonly awaitsRestore?: () => boolean;
   readonly access: Access;
   readonly passwords: Passwords;
@@ -63,8 +61,8 @@ export class Sessions {
   readonly #open = new Set<{ login: Login; readonly end: (reason: ApiError) => void }>();
   #timer: TimerHandle | undefined;
   /**
-   * This node has all metadata changes from before this time. It is undefined until the first
-   * `sweep`, when logins or ACLs come into use.
+   * The last time, on the monotonic clock, at which this node's metadata was known to be up to
+   * date. Undefined while neither authentication nor ACLs are in use.
    */
   #currentMs: number | undefined;
   #isAsking = false;
@@ -75,8 +73,9 @@ export class Sessions {
   }
 
   /**
-   * Opens a session, and calls `end` when it loses its login or a right: at most once, and not
-   * after `close`. Throws if the login is already invalid.
+   * Registers an authenticated client's session. `end` is called once if, while the session is
+   * open, its credentials or a permission that it has used become invalid. Throws if the login is
+   * already invalid.
    */
   open(login: Login, end: (reason: ApiError) => void): Session {
     this.check(login);
@@ -127,7 +126,11 @@ export class Sessions {
     return this.#stalenessAfter(this.#staleMs);
   }
 
-  /** The error for a new login if this node's metadata may count as stale before the login completes, or undefined. */
+  /**
+   * Logins are refused once this node has not confirmed its metadata for too long. Returns that
+   * error slightly early, so that it does not strike in the middle of a login. Otherwise returns
+   * undefined.
+   */
   get comingStaleness(): ApiError | undefined {
     return this.#stalenessAfter((1 - LOGIN_PART) * this.#staleMs);
   }
@@ -141,12 +144,12 @@ export class Sessions {
     return new ApiError('LOGIN_UNAVAILABLE', message);
   }
 
-  /** Ends the sessions whose login no longer holds: now, and regularly until `stop`. */
+  /** Ends the sessions whose credentials have expired or were revoked, and schedules the next such check. */
   sweep(): void {
     const { clock, timers } = this.#deps;
     const nowMs = clock.monotonicMs();
-    // A broker's metadata starts as current, because `isInformed` is true only once it has applied
-    // its own registration. Other nodes must ask the controller first.
+    // Treat a broker's metadata as up to date at first, because a broker accepts logins only after
+    // it has caught up with the metadata log. Other nodes must ask the controller first.
     this.#currentMs ??= this.#deps.isBroker ? nowMs : -Infinity;
     if (!this.#isAsking && nowMs - this.#currentMs >= RENEWAL_PART * this.#staleMs)
       void this.#renew(nowMs);

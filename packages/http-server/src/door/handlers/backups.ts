@@ -7,8 +7,8 @@ export const backupHandlers = ({ backups }: HttpDoorDeps): Handlers<typeof BACKU
   createPoint: async (_, { caller }) => ({ point: await backups.create(caller) }),
   verifyPoint: (step, { caller }) => backups.verify(caller, step),
   restoreCluster: async ({ point, execute }, { caller }) => {
-    // Always validate first: that fails if the cluster was restored before, whereas the restore
-    // itself would accept a request for the same point as a retry.
+    // Always do a dry run first, which fails if the cluster was already restored. The real call
+    // would treat a second restore of the same backup as a retry, and report success.
     const plan = await backups.restoreCluster(caller, { point, validateOnly: true });
     return execute ? backups.restoreCluster(caller, { point, validateOnly: false }) : plan;
   },

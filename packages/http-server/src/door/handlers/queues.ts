@@ -111,7 +111,7 @@ export const jobOf = (
 });
 
 function previewOf(record: ApiRecord): Preview {
-  // Encoding and decoding copies the prefix. A mere slice would keep the whole text in memory.
+  // The UTF-8 round trip forces a copy. In V8, a slice keeps the whole original string in memory.
   const cut = (text: unknown): string | null =>
     typeof text === 'string' ? utf8Decode(utf8Encode(text.slice(0, PREVIEW_LENGTH))) : null;
   const { headers: _, ...fields } = record;

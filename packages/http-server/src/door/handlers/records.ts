@@ -31,8 +31,8 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
       : [...at.positions].flatMap(([partition, { offset }]) =>
           deletedBefore(startIn(input.from), partition, offset),
         );
-    // Look up offset ranges that cannot be read, to report them as skipped. Do so only at the end
-    // or after a short page, so that clients that are catching up or long-polling are not slowed.
+    // Report what cannot be read now, such as leaderless partitions or open transactions. That
+    // takes extra calls, so do it only when the client has run out of records to read.
     if (atEnd || (input.waitMs === 0 && records.length < input.limit))
       skipped.push(
         ...(await deps.pages.readable(at.topic, 'latest', positions.keys(), at.upTo)).skipped,
@@ -113,8 +113,8 @@ async function searchRecords(
   );
   const earlier = before?.skipped.filter((part) => !isPending(part)) ?? [];
   const skipped = merged([...earlier, ...added.skipped, ...found.skipped]);
-  // Find the partitions whose search an error has stopped. One that only skipped deleted records
-  // also reports an error, but its search continues.
+  // Find the partitions in which an error has stopped the search. An error about records deleted by
+  // retention does not count, because the search continues at the log start offset.
   const stuck = found.covered.flatMap(({ partition, to, end, error }): Skipped[] =>
     error === undefined ||
     to >= end ||

@@ -35,7 +35,8 @@ export const schemaHandlers = ({
     );
     const context = contextSetTo(described.topic.config.get(CONTEXT_SETTING)) ?? ':*:';
     const { subjects } = await schemas.listSubjects(caller, { prefix: `${context}${topic}-` });
-    // TopicRecordNameStrategy appends a record's name, which has no hyphen. So "orders-eu-value" belongs to another topic.
+    // A topic's subjects are named TOPIC-key, TOPIC-value or TOPIC-RecordName, with no further
+    // hyphen. So "orders-eu-value" does not belong to the topic "orders".
     const own = subjects.filter(
       ({ subject }) => !unqualified(subject).includes('-', topic.length + 1),
     );

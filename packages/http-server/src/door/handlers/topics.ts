@@ -46,7 +46,7 @@ export function topicHandlers({
         ...at,
         ...logs(name, at.partition, at.leader),
       }));
-      // A setting that has no effect (it has a `note`) is listed only if the user has set it.
+      // Settings with a `note` have no effect in Relevo. Hide them unless the user has set them.
       const settings = config
         .filter(({ note, isDefault }) => note === '' || !isDefault)
         .map((setting) => ({ ...setting, meaning: topicSettingText(setting.name) }));

@@ -218,8 +218,9 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
 }
 
 /**
- * Tries the request's subject, and then, if it names no context, the subjects of that name in other
- * contexts. Clients that know no contexts resolve references in this way.
+ * Calls `find` for the subject. If that fails and the subject has no context (namespace) prefix,
+ * tries the same name in the other contexts. Clients without context support need this to resolve
+ * references.
  */
 async function inAnyContext(
   schemas: HttpDoorDeps['schemas'],

@@ -1,4 +1,4 @@
-/** Reads the requests of Confluent's API. What Relevo does not know is refused, because ignoring it could change a result. */
+/** Parses and validates requests to the Confluent-compatible schema registry API. */
 import { LATEST } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_ID_MAX } from '@relevo/controller/schemas/schema-commands';
@@ -42,7 +42,8 @@ const QUERY = z.strictObject({
   offset: z.coerce.number().int().min(0).default(0),
   limit: z.coerce.number().int().default(-1),
   format: z.enum(['serialized', 'resolved', 'default']).optional(),
-  // In a look-up by id, `subject` chooses the context, and which subject's version is returned.
+  // For a lookup by schema id: the subject to prefer if several subjects have a schema with that
+  // id.
   subject: z.string().default(''),
   fetchMaxId: offFlag,
   recursive: offFlag,
@@ -51,8 +52,8 @@ const QUERY = z.strictObject({
 });
 
 /**
- * The query of a GET. Unknown parameters are ignored, because KafkaJS's client adds some that no
- * registry knows. Only unsupported ones that mean something to Confluent's registry are refused.
+ * The query parameters of a GET. Unknown ones are ignored, because KafkaJS's registry client sends
+ * some. Those marked `off` are Confluent features that Relevo lacks, and are refused.
  */
 const READ_QUERY = z.object({
   ...QUERY.shape,
@@ -77,7 +78,8 @@ const SCHEMA = z.strictObject({
     .default(-1),
   version: z.int32().min(LATEST).default(0),
   guid: z.string().default(''),
-  // Fields of responses are accepted too, because tools send back what they have read.
+  // Also accept fields that only responses need, because tools post back schemas that they have
+  // read.
   subject: z.string().optional(),
   unchecked: z.string().optional(),
   ts: z.number().optional(),
