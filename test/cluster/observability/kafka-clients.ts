@@ -5,36 +5,32 @@ import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { pause } from '../../lib/wait.ts';
 
 const EVERY_MS = 200;
+/** A broker that is not the coordinator may close the connection at the fourth request. */
+const REQUESTS_PER_CONNECTION = 3;
 
 /** Clients of the Kafka protocol at all brokers, whose requests are answered with an error. */
 export class KafkaClients {
-  readonly #connections: readonly KafkaConnection[];
-  readonly #asking: Promise<void>;
+  readonly #asking: Promise<unknown>;
   #isStopping = false;
 
-  private constructor(connections: readonly KafkaConnection[]) {
-    this.#connections = connections;
-    this.#asking = this.#ask();
-  }
-
-  static async start({ brokers }: TestCluster): Promise<KafkaClients> {
-    const opening = brokers.map(({ kafkaAddress }) => KafkaConnection.open(kafkaAddress));
-    return new KafkaClients(await Promise.all(opening));
+  constructor({ brokers }: TestCluster) {
+    this.#asking = Promise.all(brokers.map(({ kafkaAddress }) => this.#ask(kafkaAddress)));
   }
 
   async stop(): Promise<void> {
     this.#isStopping = true;
     await this.#asking;
-    for (const connection of this.#connections) connection.close();
   }
 
-  async #ask(): Promise<void> {
+  async #ask(address: string): Promise<void> {
     const request = heartbeatRequest({ groupId: 'unknown', memberId: 'nobody' });
     while (!this.#isStopping) {
-      await Promise.all(
-        this.#connections.map((connection) => connection.call(HeartbeatApi, request)),
-      );
-      await pause(EVERY_MS);
+      const connection = await KafkaConnection.open(address);
+      for (let asked = 0; asked < REQUESTS_PER_CONNECTION; asked++) {
+        await connection.call(HeartbeatApi, request);
+        await pause(EVERY_MS);
+      }
+      connection.close();
     }
   }
 }

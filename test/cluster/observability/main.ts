@@ -110,7 +110,7 @@ async function watched(program: string): Promise<string[]> {
     await groups.stall();
     const commit = await stallTransaction(relevo);
     await groups.keepMoving();
-    const kafkaClients = await KafkaClients.start(cluster);
+    const kafkaClients = new KafkaClients(cluster);
     const problems = await withoutData(prometheus);
     await kafkaClients.stop();
     await stopQueue();
