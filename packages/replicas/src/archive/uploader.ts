@@ -183,7 +183,7 @@ export class Uploader {
     let rangesLeft = this.#parts.roundTripMs ? DISTANT_RANGES_PER_COMMIT : 1;
     this.#uploadsTo = upTo;
     try {
-      // Upload the whole compacted part of the log in one go. If the backup stopped inside that
+      // Upload the whole compacted part before the metadata records the upload. If the backup ended inside that
       // part, it could miss tombstones that compaction removes before the next upload.
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
       while (
