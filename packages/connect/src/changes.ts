@@ -17,7 +17,7 @@ export interface Change {
   readonly row: Fields | null;
   /** `row` lacks large values that the source has not sent, because they are unchanged. */
   readonly isPartial?: boolean;
-  /** Only Debezium's envelope has `op` and `before`. */
+  /** The operation of a Debezium change event, such as `u` for update. Undefined for a plain JSON record. */
   readonly op?: string;
   readonly before?: unknown;
   /** The change's position in PostgreSQL's WAL, which orders the changes of all partitions. */
@@ -82,7 +82,7 @@ function keyNames({ key }: SinkRecord): string[] {
 const exceeds = (some: readonly string[], others: readonly string[]): boolean =>
   some.some((name) => !others.includes(name));
 
-/** Whether the record's key (say `id`) and the target's key `columns` (say `email`) each have a column of their own. */
+/** Whether the record's key and the target's key each have a column that the other lacks, as with `id` and `email`. */
 export function hasOtherKey(record: SinkRecord, columns: readonly string[]): boolean {
   const names = keyNames(record);
   return exceeds(columns, names) && exceeds(names, columns);
@@ -110,10 +110,10 @@ export function mayHaveStandIn(
 }
 
 /**
- * Finds the key that a row had in the target before a change, if the record's key lacks some of its
- * columns. If the target is keyed by `email` and the records by `id`, the old email may by now
- * belong to another id. It is then used only if the sink tracks which source row wrote each key
- * (`knowsOwners`).
+ * Finds the key that a row had in the target table before an update or delete, in the event's
+ * `before` field. That is needed if, say, the table is keyed by `email` and the records by `id`.
+ * Another id may have taken over the old email since, so the email is returned only if the sink
+ * tracks which id wrote each row (`knowsOwners`).
  */
 export class EarlierKeys {
   readonly #logger: ClientLogger;
@@ -141,8 +141,8 @@ export class EarlierKeys {
         "made of other columns than the records'",
         "add those of the records' key to it",
       );
-    // Debezium sends 0 for a key column whose old value is not in the WAL. The key could really be
-    // 0, so warn instead of refusing the record.
+    // Debezium sends 0 for a key column whose old value PostgreSQL did not log, and we would then
+    // delete by the wrong key. But the key could really be 0, so only warn.
     if (!isOther && !this.#hasSeenStandIn && mayHaveStandIn(change, columns)) {
       this.#hasSeenStandIn = true;
       this.#logger.warn(`${STAND_IN}, or deleted rows stay`, { key: columns.join(', ') });
@@ -168,7 +168,7 @@ export class EarlierKeys {
   }
 }
 
-/** Whether an update gives the row another key, so that the row with the earlier key must be deleted. */
+/** Whether `row` has a different value in any of the key columns, whose old values are in `earlier`. */
 export const changesKey = (row: Fields, earlier: Fields): boolean =>
   Object.keys(earlier).some(
     (name) => Object.hasOwn(row, name) && jsonOf(row[name]) !== jsonOf(earlier[name]),

@@ -17,7 +17,7 @@ export interface ConnectorContext {
   readonly directory: string;
   /** A logger that redacts secrets. Warnings also appear in `relevo connect status`. */
   readonly logger: ClientLogger;
-  /** Whether the pipeline encodes keys with a schema, so that a new schema version can change their bytes. */
+  /** Whether the pipeline's `encode` setting serializes record keys with a schema. */
   readonly encodesKeys?: boolean;
 }
 
@@ -41,7 +41,11 @@ export type Headers = readonly (readonly [name: string, value: string | Uint8Arr
 export interface Source<Position = unknown> extends Connector {
   /** If set, the source runs only on the machine with this name, and its positions belong to that machine. */
   readonly host?: string;
-  /** Continues after the committed positions. It must end soon after `signal` is aborted. If it ends earlier, the pipeline is done. */
+  /**
+   * Yields batches of records, resuming after the committed `positions`. It must return soon after
+   * `signal` is aborted. Returning without an abort means that all data is read, and ends the
+   * pipeline.
+   */
   read(
     positions: ReadonlyMap<string, Position>,
     signal: AbortSignal,
@@ -63,7 +67,7 @@ export interface Source<Position = unknown> extends Connector {
 export interface SourceTopics {
   /** Returns the topic's number of partitions, or 0 if it does not exist. */
   partitionCount(topic: string): Promise<number>;
-  /** Whether this source has ever written to the topic. `isOwn` must tell its records from other producers'. */
+  /** Whether this source has ever written to the topic. `isOwn` tests if a record came from this source. */
   hasWritten(topic: string, isOwn: (record: SinkRecord) => boolean): Promise<boolean>;
 }
 
@@ -80,7 +84,7 @@ export interface SourceRecord {
   readonly headers?: Headers;
   /** Ms since 1970 UTC. Default: now. */
   readonly timestamp?: number;
-  /** Where and why the input is not valid. The record then follows `onError`. */
+  /** Set this to a message if the input is invalid. The pipeline's `onError` setting then applies to the record. */
   readonly error?: string;
 }
 
@@ -136,7 +140,7 @@ export interface SinkPartition {
    * worker then opens a writer for each earlier id, only to learn its `offset`.
    */
   readonly topicId: string;
-  /** Returns the `topicId` that the topic had when this offset was written. It is the same in every cluster. */
+  /** Returns the `topicId` that was current when this offset was written, even after a failover or restore. */
   readonly timelineAt?: (offset: number) => string;
   readonly partition: number;
   /** The committed offset. All earlier records are committed. */
@@ -161,13 +165,14 @@ export interface SinkWriter<Row = unknown> {
   isDue?(): boolean;
   /** Before each commit: makes all rows durable. The result, at most 1,000 characters, is committed with the offset. */
   checkpoint?(): Promise<string>;
-  /** Called after each commit. If the worker dies before the call, the next `open` gets the same checkpoint. */
+  /** Called after each offset commit. If a crash prevents the call, the next `open` receives that checkpoint. */
   committed?(checkpoint: string): Promise<void>;
-  /** Returns the offset after the target's last record. Called after a failover or restore if `offset` is not set. */
+  /** After a failover or restore, searches the target for the offset to resume at. Not called if `offset` is set. */
   recover?(): Promise<number>;
   /**
-   * Called after a failover or restore, on the writer for the topic's previous `topicId`. It must
-   * block further writes under that id, and store `mark`, which later writers report as `offset`.
+   * Called after a failover or restore, on a writer for the topic's previous `topicId`, to fence
+   * off the old cluster's workers. It must block further writes under that id, and store the number
+   * `mark` in the target. Writers opened for that id must then report `mark` as their `offset`.
    */
   seal?(mark: number): Promise<void>;
   close?(): Promise<void>;
@@ -199,6 +204,6 @@ export interface DeliveredRange extends Pick<SinkPartition, 'topic' | 'topicId' 
 
 export interface SinkVerification<Row> extends Verification {
   readonly ranges: readonly DeliveredRange[];
-  /** The rows that the target should have got: without filtered records and dead letters. */
+  /** Reads a range of the topic as the rows that the target should have. Skips filtered and dead-lettered records. */
   read(range: DeliveredRange): AsyncIterable<readonly Row[]>;
 }

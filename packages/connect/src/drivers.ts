@@ -28,7 +28,7 @@ const OLDEST_VERSIONS = {
   pg: '8.0.3',
 };
 
-/** Loads a driver from beside the pipeline file, from the working directory, or from beside Relevo. */
+/** Loads a driver package. Searches from the pipeline file's folder, the working directory, then Relevo's folder. */
 export function driver<Name extends keyof Drivers>(
   name: Name,
   { directory }: ConnectorContext,

@@ -19,7 +19,7 @@ export function createPipeline(
   return buildPipeline(document, directory, options, API);
 }
 
-/** Checks the settings and loads the connectors, without connecting. Throws a FatalError. */
+/** Loads and validates the pipelines of a YAML file, without connecting. Rejects with a FatalError. */
 export function loadPipelines(path: string, options: PipelineOptions = {}): Promise<Pipeline[]> {
   return readPipelineFile(path, (document, directory) =>
     createPipeline(document, directory, options),

@@ -1,4 +1,4 @@
-/** Reads records outside the pipeline's group. */
+/** Reads a topic or an offset range directly, without joining a consumer group. */
 import type { Relevo } from '@relevo/client';
 import { checkPosition, idsOf } from '@relevo/domain/timeline';
 import type { DeliveredRange, SinkRecord } from './connector.ts';

@@ -40,19 +40,19 @@ export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row
   readonly deferred?: DeferredStore<Row> | undefined;
   storedOffsets(): Promise<PartitionOffsets>;
   /**
-   * Empties the target, drops the records that await a retry, and stores `offsets`. A writer whose
-   * stored offset changes can no longer write. Returns false if it must be called again to finish.
+   * Empties the table, drops the records that await a retry, and sets all partitions' offsets. That
+   * fences the writers whose offsets changed. Returns false if it must be called again.
    */
   truncate(offsets: PartitionOffsets): Promise<boolean>;
 }
 
 export interface StoredRecord {
-  /** A random id, so that a record that is deferred again after a truncation gets a new one. */
+  /** A random id, which is new each time that the record is set aside for a retry. */
   readonly id: string;
   readonly bytes: Buffer;
 }
 
-/** Deferred records of one key, oldest first. */
+/** The records of one key that were set aside after a constraint violation, oldest first. */
 export interface DeferredGroup<Row = Change> {
   readonly ids: readonly string[];
   readonly rows: readonly Row[];
@@ -61,23 +61,24 @@ export interface DeferredGroup<Row = Change> {
 export interface ApplyOptions {
   /** Whether to clear the rows' old unique values first, so that two rows can swap their values. */
   readonly vacate: boolean;
-  /** The deadline, by `performance.now()`, for finding out which rows fail. After it, all are reported as failed. */
+  /** When to stop trying rows one by one, in `performance.now()` time. Rows not tried by then count as failed. */
   readonly endMs?: number;
 }
 
 /** Stores, in the target database, a topic's records that violate a constraint for now. Each write is atomic. */
 export interface DeferredStore<Row = Change> {
-  /** How many keys' records to pass to one `apply` call when some are likely to be refused. */
+  /** The batch size, in distinct keys, for retrying records that violated a constraint. */
   readonly chunkKeys: number;
   ids(): Promise<string[]>;
   read(ids: readonly string[]): Promise<StoredRecord[]>;
-  /** Returns equal values for the rows that have the same key in the target. */
+  /** Returns an id for each row. Two rows get the same id if the target considers their keys equal. */
   identify(rows: readonly Row[]): Promise<unknown[]>;
   write(rows: readonly Row[], deferred: readonly StoredRecord[], nextOffset: number): Promise<void>;
   /**
-   * Writes all groups' rows and deletes their deferred records, atomically. Returns the errors by
-   * group index; if there are any, nothing was written. Returns undefined if another worker has
-   * already applied one of the records.
+   * Retries stored records, grouped by key: writes their rows to the table and removes them from
+   * this store, atomically. Returns an error for each rejected group, by index; if there are any,
+   * nothing was written. Returns undefined if another worker has already written one of the
+   * records.
    */
   apply(
     groups: readonly DeferredGroup<Row>[],

@@ -11,7 +11,7 @@ export const bufferOf = (data: Uint8Array | string): Buffer =>
     ? Buffer.from(data)
     : Buffer.from(data.buffer, data.byteOffset, data.length);
 
-/** What may be a number that `JSON.parse` changes: many digits, an exponent, a zero at the end of a fraction, or many at its start. */
+/** Finds numbers whose text may not survive `JSON.parse`, such as 12345678901234567, 1e3, 1.50 or 0.0000001. */
 const INEXACT = /(?:^|[:,[])\s*-?(?:[\d.]{16}|[\d.]+[eE]|\d+\.\d*0\b|0\.0{6})/;
 
 /** A number that would lose digits becomes a `bigint` if it is whole, else a `LosslessNumber`. Throws a SyntaxError. */

@@ -23,7 +23,7 @@ export async function readPipelineFile(
       throw new Error(
         `line ${pasted} has a no-break space, as text from a web page may; type a plain one`,
       );
-    // Pretty errors quote the line, which may have a password.
+    // Turn off `prettyErrors`, which quotes the offending line and so could reveal a password.
     for (const document of parseAllDocuments(text, {
       lineCounter,
       prettyErrors: false,

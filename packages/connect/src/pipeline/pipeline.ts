@@ -34,7 +34,7 @@ export interface SourcePipeline extends Common {
   readonly topic: string | undefined;
   /** The partition count of the topics that the pipeline creates. Undefined means the cluster's default. */
   readonly partitions: number | undefined;
-  /** The schemas that encode keys and values, as SUBJECT@VERSION#MESSAGE. Each piece may be left out. */
+  /** The registry schemas for keys and values, as SUBJECT@VERSION#MESSAGE. All three parts are optional. */
   readonly encode?: Readonly<Partial<Record<'key' | 'value', string>>> | undefined;
 }
 
@@ -103,7 +103,7 @@ const WITH_SINK = z.strictObject({
   decode: PARTS.optional(),
 });
 
-/** Implements `createPipeline`. The user's files get `api` if they import this package. */
+/** Implements `createPipeline`. `api` is what custom connectors and transforms get when they import this package. */
 export async function buildPipeline(
   document: unknown,
   directory: string,

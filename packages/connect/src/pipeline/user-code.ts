@@ -6,7 +6,10 @@ import type { Headers } from '../connector.ts';
 import { FatalError } from '../errors.ts';
 import { decode, encode, isObject } from '../values.ts';
 
-/** A transform's record. JSON objects and arrays are parsed, text is a string, the rest bytes, a tombstone `null`. */
+/**
+ * A record as a transform sees it. A key or value that is a JSON object or array arrives parsed,
+ * other text as a string, and binary data as bytes. A tombstone's value is `null`.
+ */
 export interface PipelineRecord<Value = unknown, Key = unknown> {
   /** The record's topic. A source's transform may change it. */
   readonly topic: string;
@@ -16,19 +19,22 @@ export interface PipelineRecord<Value = unknown, Key = unknown> {
   readonly timestamp: number;
 }
 
-/** Returns the record, a changed copy, or `null` to drop it. If it throws, the record follows `onError`. */
+/** Returns the record, a changed copy, or `null` to drop it. If it throws, the `onError` setting applies. */
 export type Transform<Value = unknown, Key = unknown> = (
   record: PipelineRecord<Value, Key>,
 ) => PipelineRecord | null | Promise<PipelineRecord | null>;
 
 type Data = string | Uint8Array | null;
 
-/** How long transforms run before they yield to heartbeats and commits. Awaiting an async one does not yield. */
+/** How long transforms may block the event loop before we yield, so that heartbeats and commits can run. */
 const TURN_MS = 10;
-/** When a transform last yielded to the event loop, which all pipelines of the process share. */
+/** When we last yielded to the event loop between transforms. All pipelines of the process share this value. */
 let turnBeganMs = 0;
 
-/** `reference` is `./file.ts` for the default export, or `./file.ts#name`. The file gets `api` if it imports this package. */
+/**
+ * Imports a user's function, given as `./file.ts` (the default export) or `./file.ts#name`. If that
+ * file imports `relevo/connect`, it receives the object `api`.
+ */
 export async function loadFunction(
   reference: string,
   directory: string,

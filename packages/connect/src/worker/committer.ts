@@ -1,4 +1,4 @@
-/** One transaction runs at a time. The tasks that become ready meanwhile share the next one. */
+/** Commits the records and offsets of a worker's tasks. Commits requested during a transaction share the next one. */
 import type { PreparedRecord, Progress, TransactionalMember } from '@relevo/client/internal';
 import { FatalError } from '../errors.ts';
 
@@ -16,14 +16,14 @@ export class Committer {
     this.#member = member;
   }
 
-  /** Commits records and an offset. A rejection leaves the outcome open, so restart at the committed offset. */
+  /** Commits records and an offset atomically. If this rejects, the commit may still have succeeded. */
   async commit(progress: Progress, records: readonly PreparedRecord[] = []): Promise<void> {
     const commit = { progress, records };
     if (!(await this.#join([commit])).includes(commit))
       throw new Error('Relevo has not confirmed a commit');
   }
 
-  /** Ends a transaction whose outcome is unknown. Until then, the committed offsets cannot be fetched. */
+  /** Ends any transaction whose outcome is unknown, because it blocks fetching the group's committed offsets. */
   async settle(): Promise<void> {
     if (this.#member.isUnsettled) await this.#join([]);
   }

@@ -58,7 +58,8 @@ export class Converter {
         if (decoded instanceof RefusedError) throw decoded;
         let input = transform === undefined ? decoded : await inputOf(transform, decoded);
         if (input === undefined) continue;
-        // Drop a file source's key, or all lines of a file would become one row.
+        // The file source gives all lines of a file the same key. Drop it, or they would overwrite
+        // each other in one table row.
         if (fileKeys.size > 0 && fileKeys.has(keyText(input))) input = { ...input, key: null };
         const each = { record, row: connector.convert(input) };
         converted.push(this.isChange(each) ? this.#withDeletion(each) : each);
@@ -88,12 +89,12 @@ export class Converter {
     );
     if (range === undefined || range.from >= offset) return;
     const behind = { ...range, from: offset - 1, until: offset };
-    // Ignore a refusal of the previous record, because `onError` has already handled it.
+    // Ignore conversion errors: `onError` dealt with them when this record was first processed.
     for await (const records of readRange(this.#relevo, behind, this.#signal))
       await this.convert(records, () => undefined);
   }
 
-  /** If a tombstone follows a Debezium delete event for its key, reuses that event, which has the old row's columns. */
+  /** Replaces a tombstone with the Debezium delete event just before it, if both have the same key. */
   #withDeletion(each: Converted<Change>): Converted<Change> {
     const [previous, { record }] = [this.#previous, each.row];
     this.#previous = each;

@@ -17,18 +17,17 @@ import type { DeferredStore } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
 import type { Converted } from './conversion.ts';
 
-/** The limits of each partition's deferred records, by count and by size. */
+/** The most records per partition that may wait for a retry after a constraint violation. */
 const RECORDS_MAX = 100_000;
 const BYTES_MAX = 64 * 1024 * 1024;
 /**
- * If a batch violates a constraint, all its records are set aside, because later batches often
- * resolve the conflict. Once such records fill this fraction of RECORDS_MAX or BYTES_MAX, we pick
- * out and write the ones that have no conflict themselves.
+ * When a batch violates a constraint, we set all its records aside, even the valid ones. Once the
+ * waiting records reach this fraction of their limit, we find the valid ones and write them.
  */
 const UNTRIED_SHARE = 0.1;
-/** The default time limit for finding rows that can only be written together, as when two swap a unique value. */
+/** How long a retry may search for rows that only succeed together, such as two that swap a unique value. */
 const SEARCH_MS = 500;
-/** The write attempts that run even after the deadline: one finds the refused keys, and one writes the others. */
+/** The minimum number of write attempts, even past the deadline: one finds the bad rows, the next writes the rest. */
 const ROUNDS_MIN = 2;
 
 export interface Deferred {
@@ -47,7 +46,10 @@ export interface DeferredDeps {
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
 }
 
-/** After a failover or restore, moves a partition's deferred records to `to`, dropping those at or after `offset`. */
+/**
+ * After a failover or restore, moves a partition's records that await a retry from the old topic
+ * id's store to the new one's. Drops those at or after `offset`, where the sink resumes reading.
+ */
 export async function moveDeferred(
   { from, to }: Readonly<Record<'from' | 'to', DeferredStore>>,
   { partition, offset }: Pick<SinkRecord, 'partition' | 'offset'>,
@@ -85,7 +87,7 @@ export class DeferredRecords {
     for (const id of this.#known.keys()) if (!ids.delete(id)) this.#known.delete(id);
     for (const { id, bytes } of ids.size === 0 ? [] : await store.read([...ids])) {
       const [converted] = await convert([recordOf(bytes)]);
-      // A transform that was changed meanwhile may drop the record.
+      // Discard the stored record if the transform, which may have been edited since, now drops it.
       if (converted === undefined) await this.#remove(id);
       else this.#known.set(id, { ...converted, id, size: bytes.length });
     }
@@ -194,8 +196,8 @@ export class DeferredRecords {
     const { chunkKeys } = this.#deps.store;
     const chunks = Math.ceil(groups.length / chunkKeys);
     const untried = groups.findIndex((group) => this.#hasUntried(group));
-    // The loop may stop before it reaches all chunks. So that none starves, start at a chunk with
-    // untried records, or else at a random one.
+    // The loop below may stop early, so always starting at chunk 0 could starve the others. Start
+    // at a chunk with records that were never retried, or else at a random one.
     const first = Math.floor(untried < 0 ? Math.random() * chunks : untried / chunkKeys);
     for (let n = 0; n < chunks; n++) {
       const at = ((first + n) % chunks) * chunkKeys;
@@ -233,7 +235,7 @@ const rowsOf = (records: readonly Converted<Change>[]): Change[] => records.map(
 const byPlace = ({ record: a }: Deferred, { record: b }: Deferred): number =>
   a.partition - b.partition || a.offset - b.offset;
 
-/** The JSON line that precedes the value in a stored deferred record. Bytes are in base64. */
+/** A record that awaits a retry is stored as this JSON line, followed by its value. Bytes are in base64. */
 interface Head extends Omit<SinkRecord, 'key' | 'value' | 'headers'> {
   readonly key: string | null;
   readonly headers: readonly (readonly [string, string | null])[];

@@ -53,7 +53,7 @@ export async function decoderFor(
   };
 }
 
-/** Decodes records for a search. A record that cannot be decoded stays as it is, and so matches nothing. */
+/** Decodes schema-encoded records to JSON. A record that cannot be decoded is returned unchanged. */
 export async function decodedWherePossible(
   admin: Admin,
   pipeline: Pipeline,
@@ -80,9 +80,8 @@ export class SourceEncoder {
   }
 
   /**
-   * Encodes a record with cached schemas. Returns undefined if the caller must `load` them: none
-   * are cached, or they reject the record and may be outdated, having been fetched for an earlier
-   * batch.
+   * Encodes a record with its topic's cached schemas. Returns undefined if the caller must `load`
+   * them first: none are cached, or the record does not fit and they were cached before this batch.
    */
   cached<Given extends Encodable>(record: Given, batch: object): Given | RefusedError | undefined {
     if (this.#pipeline.encode === undefined) return record;

@@ -25,8 +25,8 @@ import { requireAccepted } from './forks.ts';
 import type { Task } from './task.ts';
 
 /**
- * After a failover or restore, the target's offset for the old topic id is set to at least this
- * value, which tells workers of the old cluster to stop. No real offset is this high.
+ * After a failover or restore, we fence the old cluster's workers by overwriting their offset in
+ * the target with a marker. Markers are at least this large, which no real offset is.
  */
 const MARK_MIN = 2 ** 52;
 
@@ -105,8 +105,8 @@ class TakeOver {
     const { pipeline, task, admin } = this.#deps;
     const ids = idsOf(this.#history).slice(0, -1);
     if (committedId !== undefined) return ids.slice(ids.indexOf(committedId));
-    // A topic that was restored under a new name shares earlier ids with its original. If the
-    // pipeline reads both topics, skip those ids, because the original still uses their offsets.
+    // If `orders` was restored as `orders-2`, both have the same earlier topic ids. If the pipeline
+    // reads both, leave out those ids, because the offsets stored under them belong to `orders`.
     const read = (await task.deps.member.groupOffsets()).map(({ topic }) => topic);
     const others = [...new Set([...pipeline.topics, ...read])].filter(
       (one) => one !== this.#from.topic,
@@ -118,7 +118,7 @@ class TakeOver {
     return ids.filter((id) => !taken.has(id));
   }
 
-  /** Returns the offset that the target reached under the topic's earlier timeline `id`, or undefined if unknown. */
+  /** Returns how far the sink got under `id`, the topic's id before a failover or restore. Undefined if unknown. */
   async #reachedOn(id: string, isCommitted: boolean): Promise<number | undefined> {
     const [from, history, { pipeline }] = [this.#from, this.#history, this.#deps];
     const name = partitionName(from.topic, from.partition);
@@ -164,8 +164,9 @@ class TakeOver {
       throw new FatalError(
         `the connector would skip to offset ${stored}; let it store offsets by topicId, or set its offset of partition ${partition} to ${offset}`,
       );
-    // The offsets differ if another task has since emptied the table for a truncate event. The
-    // records that were waiting for a retry are then obsolete, so do not move them.
+    // If the target's offset is not the one we passed, another task has emptied the table for a
+    // truncate event. The old records that await a retry are then obsolete, so do not carry them
+    // over.
     if (stored !== offset) return;
     for (const { deferred: from } of earlier)
       if (from && to) await moveDeferred({ from, to }, { partition, offset });

@@ -32,7 +32,7 @@ export class SinkTask {
   readonly #task: Task;
   readonly #producer: Producer;
   readonly #relevo: Relevo;
-  /** The uncommitted offsets that have a dead letter, so that retries do not repeat it. */
+  /** The offsets since the last commit whose records were dead-lettered, so that a retry does not send them again. */
   readonly #deadLetters = new Set<number>();
   /** The leader epoch at which we last verified that the topic has not been failed over or restored. */
   #checkedEpoch: number | undefined;
@@ -209,7 +209,8 @@ export class SinkTask {
   }
 
   async #refuse(record: SinkRecord, error: unknown): Promise<void> {
-    // A task also retries other partitions' records, but `#deadLetters` has only our own offsets.
+    // Avoid sending a dead letter twice. We track that only for our own partition, although a retry
+    // after a constraint violation can also involve records of other partitions.
     const isOwn = record.partition === this.#task.partition.partition;
     if (isOwn && this.#deadLetters.has(record.offset)) return;
     await this.#producer.send(deadLetterOf(this.#pipeline, record, error));

@@ -1,4 +1,4 @@
-/** Turns a source's records into those that are written: transformed, or as dead letters. Creates their topics. */
+/** Prepares a source's records for producing: applies the transform, schemas and `onError`, and creates topics. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { Admin } from '@relevo/client';

@@ -40,7 +40,7 @@ export async function runSource(
   const pending: Pending[] = [];
   let pendingBytes = 0;
   let startedMs = 0;
-  /** These resolve when the latest transaction begins and ends. After a failure, later ones fail without running. */
+  /** `begun` resolves when the last scheduled transaction starts, and `ended` when it has committed. */
   let [begun, ended] = [Promise.resolve(), Promise.resolve()];
   const schedule = (): void => {
     begun = ended.then(async () => {

@@ -15,7 +15,8 @@ export function sourceTopics(
   pipeline: SourcePipeline,
   signal: AbortSignal,
 ): SourceTopics {
-  // Tolerate missing or forbidden topics: transforms may reroute, and sources need no read right.
+  // Ignore a topic that is missing or that we may not read. Both are normal: a transform may send
+  // the records elsewhere, and a source only needs permission to write.
   const unlessHidden = (error: unknown): undefined => {
     if (!(error instanceof RelevoError) || error.code !== 'TOPIC_AUTHORIZATION_FAILED')
       return unlessMissing(error);
@@ -49,8 +50,8 @@ export function sourceTopics(
         pipeline.logger.warn(UNCERTAIN, {
           why: `the transform may have changed the records of ${topic}`,
         });
-      // If retention has deleted records, assume that this source wrote them, because sinks may
-      // still hold the rows from those records.
+      // We found no record of this source, but retention may have deleted them. Assume so if the
+      // topic no longer starts at offset 0, and has no records of other producers.
       return !hasOthers && isPastZero(topic, 'earliest');
     },
   };

@@ -6,8 +6,9 @@
  * first record after the truncation. So a partition that was ahead writes its newer rows again, and
  * one that was behind skips its older rows.
  *
- * Records that violate a constraint are retried. They count as failed once none of them has
- * succeeded for `conflictTimeout`, and all partitions have reached the end offsets of that moment.
+ * Records that violate a constraint are retried, since a record in another partition may resolve
+ * the conflict. We give up after `conflictTimeout` without progress, once all partitions have
+ * caught up.
  */
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
@@ -27,7 +28,7 @@ import type { Task } from './task.ts';
 import { offsetsAfter, sharedTargetError } from './truncation.ts';
 
 const POLL_MS = 250;
-/** The pause between retries of deferred records, as a multiple of the time that the last retry took. */
+/** After retrying records that violated a constraint, pause for this many times as long as the retry took. */
 const PAUSE_FACTOR = 3;
 /** While a partition lags, it writes this many batches between retries of records that violated a constraint. */
 const READ_AHEAD_BATCHES = 8;
@@ -40,7 +41,7 @@ interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
   readonly writer: TableWriter;
 }
 
-/** A running `conflictTimeout` for the `count` records below offset `until` that still violate a constraint. */
+/** A timer for giving up on records that violate a constraint. It covers `count` records, all below offset `until`. */
 interface Wait {
   readonly until: number;
   readonly count: number;
@@ -109,7 +110,7 @@ export class TableDelivery {
     await this.#deferred?.load();
   }
 
-  /** Whether another task has changed our offset in the target, which it does when it applies a truncate event. */
+  /** Whether another partition's task has emptied the table, and so changed our offset stored in the target. */
   async isMoved(): Promise<boolean> {
     if (this.#options.onTruncate !== 'apply') return false;
     const { writer, task } = this.#deps;

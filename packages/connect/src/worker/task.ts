@@ -1,4 +1,4 @@
-/** The work on one partition, from its assignment until it is given up. After an error it begins again at the last commit. */
+/** Runs a connector for one assigned partition. After an error, it backs off and restarts from the last commit. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
@@ -10,7 +10,7 @@ import type { PipelineLogger } from '../pipeline/pipeline.ts';
 import type { Committer } from './committer.ts';
 
 const RETRY: RetryPolicy = { initialMs: 200, maxMs: 15_000 };
-/** An attempt that has lasted this long counts as a success, even if it had nothing to do. */
+/** If a task ran for this long before it failed, its retry backoff starts again from the shortest delay. */
 const HEALTHY_MS = 120_000;
 const POLL_MS = 100;
 

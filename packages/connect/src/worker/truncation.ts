@@ -17,7 +17,7 @@ const FIRST_STEP_RECORDS = 100;
 interface Origin {
   readonly table: string;
   readonly lsn: bigint;
-  /** The times at which the source made the change, and at which it became a record. */
+  /** Two timestamps of the change: the database's (`source.ts_ms`) and the record's. */
   readonly timesMs: readonly [number, number];
   readonly op: string | undefined;
 }
@@ -33,7 +33,7 @@ export const sharedTargetError = (topic: string): FatalError =>
     `a table in "${topic}" was truncated, but the target also has rows of other tables. Give each table a pipeline and a target of its own, or delete its rows yourself and set "onTruncate: ignore"`,
   );
 
-/** Finds each partition's first offset after a truncation, which is given as its record before any transform. */
+/** Given the record of a truncate event, finds each partition's first offset after that truncation. */
 export async function offsetsAfter(truncation: SinkRecord, deps: Deps): Promise<PartitionOffsets> {
   const { relevo, signal } = deps;
   const { topic, partition, offset, timestamp } = truncation;
@@ -73,8 +73,8 @@ async function lastBefore(
       if (origin.table !== truncation.table) {
         if (await converter.keeps(record)) throw sharedTargetError(range.topic);
       } else if (isBefore(origin, truncation)) last = record.offset;
-      // Stop at the first change that was made after the TRUNCATE. Snapshot rows ('r') do not
-      // count, because older changes can follow them in the partition.
+      // Stop at the first change made after the TRUNCATE. Do not stop at a row from a table copy
+      // (op 'r'), because changes from before the TRUNCATE can still follow it in the partition.
       else if (origin.op !== 'r') return last;
     }
   }
@@ -82,9 +82,9 @@ async function lastBefore(
 }
 
 /**
- * Whether a change was made before the TRUNCATE. Each has two timestamps: the database's and the
- * record's. If both give the same order, they decide, as LSNs restart on a new server. Else LSNs
- * do.
+ * Whether a change was made before the TRUNCATE. LSNs start over on a new database server, so we go
+ * by time if the database's timestamps and the records' timestamps agree on the order. Otherwise we
+ * compare the LSNs.
  */
 function isBefore({ lsn, op, timesMs }: Origin, truncation: Origin): boolean {
   if (lsn === truncation.lsn) return op === 't';

@@ -22,7 +22,7 @@ const FINISH_MS = 10_000;
 const STATUS_INTERVAL_MS = 1_000;
 
 export interface RunOptions {
-  /** Aborting this signal commits, hands the work over, and ends the run. */
+  /** Aborting this signal stops the worker gracefully: it commits its progress and leaves the group. */
   readonly signal?: AbortSignal;
   /** The name of this machine, for sources that belong to one. Default: its host name. */
   readonly host?: string;
@@ -33,7 +33,10 @@ export const runsOn = (pipeline: Pipeline, host: string = hostname()): boolean =
   pipeline.direction === 'sink' ||
   (pipeline.connector.host ?? host).toLowerCase() === host.toLowerCase();
 
-/** Resolves after `signal`, or when the source has ended. Rejects with a FatalError if the pipeline stops. Closes the connector. */
+/**
+ * Runs a pipeline until `options.signal` is aborted or its source has no more data, and then closes
+ * the connector. Rejects with a FatalError if the pipeline fails.
+ */
 export async function runPipeline(
   relevo: Relevo,
   pipeline: Pipeline,
@@ -83,7 +86,8 @@ class Worker {
     this.#status = new StatusWriter(pipeline, producer, onStatus);
     const member = memberFactoryOf(relevo)({
       group: pipeline.id + GROUP_SUFFIX,
-      // Members are ordered by name, so this name keeps a source on the oldest worker.
+      // The group assigns partitions to members in the order of their names. With the start time in
+      // the name, a source's only partition stays with the oldest worker.
       name: `worker-${Date.now()}`,
       topics: new Map(
         pipeline.direction === 'sink'
@@ -112,7 +116,8 @@ class Worker {
       for (const task of this.#tasks.keys())
         if (member.mayRead() && task.partition.isOpen) this.#status.write(task);
     }, STATUS_INTERVAL_MS);
-    // The rejection is ignored here: a failure closes the member, and `onClosed` reports it.
+    // Ignore the rejection, because the group member also reports a failed start through
+    // `onClosed`.
     member.start().catch(() => undefined);
     await this.#closed.promise;
     clearInterval(reporting);

@@ -14,7 +14,7 @@ import type { PartitionOffsets } from '../../table-sink.ts';
 export const OFFSETS = 'relevo_offsets';
 export const OFFSETS_COLUMNS =
   '(pipeline text, topic_id text, part int, next_offset bigint, clock bigint, PRIMARY KEY (pipeline, topic_id, part))';
-/** A truncation is timestamped this far in the future, to also cover what other partitions write meanwhile. */
+/** Emptying a table deletes with a timestamp this far ahead, to also remove rows that are written meanwhile. */
 const REWIND_MARGIN_US = 1_000_000;
 
 export interface StoredOffset {
@@ -24,10 +24,10 @@ export interface StoredOffset {
   moveTo(offset: number): Promise<void>;
   readAll(): Promise<PartitionOffsets>;
   /**
-   * Prepares to empty the table: sets the other partitions' stored offsets back to `offsets`, and
-   * returns a timestamp for the deletions that lies between all earlier and all later writes.
-   * Returns undefined if a partition has not reached its offset yet, because the scan that deletes
-   * the rows could miss a row that this partition is still writing.
+   * Prepares to empty the table for a truncate event. Rewinds the other partitions to `offsets`,
+   * their first records after the truncation, and returns the write timestamp for deleting the
+   * rows. Returns undefined if the caller must try again later, for example because a partition is
+   * still writing rows from before the truncation, which the deletion could miss.
    */
   rewindOthers(offsets: PartitionOffsets): Promise<number | undefined>;
 }
@@ -67,8 +67,8 @@ export async function openOffset(
     async reserve(count) {
       const after = (): number => Math.max(clock, Date.now() * 1000) + count;
       if (!(await trySet(offset, after()))) {
-        // The compare-and-set failed. A task that empties the table raises the timestamp counters
-        // of all partitions, so reload ours and try again.
+        // The compare-and-set failed, perhaps because another task emptied the table, which raises
+        // each partition's stored write timestamp (`clock`). Reload ours and try once more.
         clock = (await read('clock')).get(from.partition) ?? clock;
         await set(offset, after());
       }

@@ -1,6 +1,6 @@
 /**
- * Records as CQL. All that comes from a record is bound as JSON, which Cassandra checks against the column's type. Numbers go
- * as strings, because it would read them as doubles.
+ * Builds CQL statements from records. Values are bound as JSON, so that Cassandra validates their
+ * types. Numbers are sent as strings, because Cassandra would round JSON numbers to doubles.
  */
 import { Buffer } from 'node:buffer';
 import type { metadata } from 'cassandra-driver';
@@ -37,7 +37,7 @@ const TYPE = {
 const TEXT_TYPES = new Set([1, 10, 13]);
 const HEX = /^\\x((?:[\da-f]{2})*)$/i;
 const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d{1,3})(\d*))?(Z|[+-][\d:]+)?$/;
-/** Cassandra's number for 1970-01-01. */
+/** The value of 1970-01-01 in Cassandra's `date` type, which counts days as an unsigned 32-bit number. */
 const EPOCH_DAY = 2 ** 31;
 
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
@@ -87,7 +87,8 @@ export function statementsOf(
 function withKeyFor(record: SinkRecord, keys: readonly Column[]): SinkRecord {
   const key = decode(record.key);
   if (isObject(key)) return { ...record, key: encode(renamed(key, keys)) };
-  // Strings for blob columns are later decoded as base64, so encode the key's raw bytes that way.
+  // If the table's key is one blob column, convert the record's key to base64, our format for
+  // blobs.
   const isBlob = keys.length === 1 && keys[0]?.type.code === TYPE.blob;
   const base64 = isBlob && record.key && encode(bufferOf(record.key).toString('base64'));
   return base64 ? { ...record, key: base64 } : record;

@@ -1,4 +1,4 @@
-/** Keeps rotated files open between scans while they are identified, so that an archive is unpacked only once. */
+/** Caches open rotated files between folder scans, so that a gzip file is not decompressed again at each scan. */
 import { defined } from '@relevo/base/assert';
 import { openContent } from './content.ts';
 import type { Content } from './content.ts';

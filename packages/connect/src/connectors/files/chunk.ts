@@ -1,4 +1,4 @@
-/** A chunk of a file, viewed as a string whose indexes map directly to byte offsets. */
+/** A chunk of a text file, in which a parser can find newlines and delimiters without decoding it first. */
 import { Buffer, isAscii } from 'node:buffer';
 import { markedEncoding } from '@relevo/base/saved-text';
 import { textOf } from '../../values.ts';

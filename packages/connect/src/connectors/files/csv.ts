@@ -10,7 +10,7 @@ export interface Row {
   readonly error: string | undefined;
 }
 
-/** Picks the most frequent delimiter in the row at `from`. A comma loses ties, and does not count before a space. */
+/** Guesses the CSV delimiter: the most frequent of DELIMITERS in the row at `from`, not counting ", ". */
 export function delimiterOf(units: string, from: number): string {
   const [row = ''] = units
     .slice(from)

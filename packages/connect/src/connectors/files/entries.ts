@@ -18,7 +18,10 @@ export interface ParserState {
   headerError?: string | undefined;
 }
 
-/** What to emit at the end of a chunk although it may continue: nothing, whole lines, or also a partial line. */
+/**
+ * What to emit from the end of a file that may still grow. `nothing`: only records known to be
+ * complete. `entry`: also one that looks complete, like a stack trace. `line`: even a partial line.
+ */
 export type Flush = 'nothing' | 'entry' | 'line';
 
 export class Entries {
@@ -37,7 +40,7 @@ export class Entries {
   readonly #flush: Flush;
   #objectOf: ReturnType<typeof objectWriter> | undefined;
 
-  /** Parses the chunk and updates `state`. Parsing starts at the index `sent`; the text before it was emitted. */
+  /** Parses the chunk into `records`, and updates `state`. Skips the first `sent` characters, emitted earlier. */
   constructor(
     chunk: Chunk,
     state: ParserState,
@@ -59,7 +62,7 @@ export class Entries {
     }
   }
 
-  /** Refuses the whole chunk as too large. Call it when no entry ends within a chunk of the maximum size. */
+  /** Emits the whole chunk as one invalid record. Used when a record is longer than the `maxEntrySize` setting. */
   refuseAll(): void {
     this.#refuse(this.#chunk.units.length, TOO_LARGE);
     this.#pass(this.#chunk.units.length);
@@ -83,8 +86,8 @@ export class Entries {
   }
 
   /**
-   * Handles a line that was emitted without its newline, and has grown since. A CSV or JSON row is
-   * emitted again in full, so that it replaces the partial row.
+   * Handles a line that we emitted before it had a newline, and to which more text was then
+   * appended. For CSV and JSON, emits an error record, and then the complete row if possible.
    */
   #takeSplitLine(end: number): void {
     const { format, skipLines } = this.#settings;

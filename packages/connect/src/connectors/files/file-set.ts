@@ -35,7 +35,7 @@ const SCANS_MAX = 100;
 
 interface Listing {
   readonly matches: readonly Listed[];
-  /** Possible rotated files: those named like a known log, and all in a folder from which a known file vanished. */
+  /** Files in the same folders as the tailed files that may be rotated versions of them, such as app.log.1. */
   readonly neighbours: readonly Listed[];
   readonly errors: ReadonlyMap<string, Error>;
 }
@@ -257,7 +257,7 @@ export class FileSet {
     }
   }
 
-  /** For logs with dated or numbered names: opens the files that were created and gzipped between two scans. */
+  /** Opens files such as app-2026-01-31.log.gz that were created and compressed before any scan saw them. */
   async #openStrays(archives: readonly Listed[]): Promise<void> {
     if (archives.length === 0) return;
     const { paths, exclude } = this.#settings;
@@ -308,8 +308,8 @@ export class FileSet {
         latest.set(each.path, Math.max(latestMs(each), latest.get(each.path) ?? 0));
     const unknown = matches.filter(({ id }) => !this.#known.tails.has(id));
     for (const file of unknown.sort((a, b) => rank(a) - rank(b) || oldestFirst(a, b))) {
-      // Skip an empty rotated file. It could sort between a copytruncate copy and the live file,
-      // which must be adjacent so that a line split across them is joined.
+      // Skip an empty rotated file. If logrotate's copytruncate split a line across two files, we
+      // can rejoin it only if no other file is read between those two.
       if (this.#known.tails.has(file.id) || (file.size === 0 && rank(file) === 0)) continue;
       try {
         if (COMPRESSED.test(file.path)) throw new Error('it is compressed');

@@ -50,7 +50,7 @@ export class KnownFiles {
     ];
   }
 
-  /** Groups the known files by the path of their log, each with a status such as `renamed` or `deleted`. */
+  /** Returns each tracked file and its status, grouped by original path: app.log.1 is listed under app.log. */
   async members(
     listed: ReadonlyMap<string, Listed>,
     unreadable: readonly string[],

@@ -80,7 +80,8 @@ const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
   }) as unknown as FileSystemAdapter;
 
 async function described(paths: readonly string[], onError: OnError): Promise<Listed[]> {
-  // Without birth times, Node.js reports the ctime instead. Comparing both for "/" detects that.
+  // If birth times are unsupported, Node.js reports the ctime as the birth time. Test for that on
+  // the root folder, where the two times normally differ.
   const root = await stat('/');
   const files: Listed[] = [];
   for (const path of [...new Set(paths)].sort()) {

@@ -7,13 +7,13 @@ import type { Position } from './position.ts';
 
 export type Named = Listed & Pick<Origin, 'form'>;
 
-/** Maps each log's path, with and without its symbolic links resolved, to the path that names the log. */
+/** Builds a lookup from a tailed file's `path` or `realPath` (symbolic links resolved) to its `path`. */
 export const logPaths = (positions: readonly Position[]): Map<string, string> =>
   new Map(
     positions.flatMap(({ path, realPath }) => [[realPath, path] as const, [path, path] as const]),
   );
 
-/** The rotated files by the path of their log, and the gzip files of no known log. Each list begins with the oldest. */
+/** Groups rotated files by their original path, oldest first. `strays` are gzip files of unknown origin. */
 export function sortIntoLogs(
   files: readonly Listed[],
   logs: ReadonlyMap<string, string>,
@@ -28,7 +28,8 @@ export function sortIntoLogs(
     if (isBeingPacked && (origin === undefined || !GZIP.test(file.path))) continue;
     const log = logs.get(origin?.path ?? '') ?? '';
     const earlier = rotated.get(log) ?? [];
-    // If app.log rotates to app.log.1 or app.log.gz, treat app2.log as a separate log.
+    // A name like app2.log may be a rotation of app.log, or an unrelated file. Take it as unrelated
+    // if app.log already has rotations in another style, such as app.log.1.
     if (
       origin &&
       (origin.form !== 'numbered' || earlier.every(({ form }) => form === 'numbered'))

@@ -4,7 +4,7 @@ export const GZIP: RegExp = /\.gz$/i;
 export const COMPRESSED: RegExp = /\.(gz|bz2|xz|zst|lz4|zip)$/i;
 /** Matches the suffix of a rotated file, as in app.log.1, app.log-20260131 and app-2026-01-31.log. */
 const ROTATION = /[._-]\d[\d._T:-]*$|[._-]\d{4}[\d._T:-]*(?=\.\w+$)/;
-/** Match a rotation number of 1 to 3 digits, as in app1.log or app.1.log. The log's name may end in a digit too. */
+/** Patterns for a rotation number of one, two and three digits, as in app1.log or app.12.log. */
 const NUMBERS = [1, 2, 3].map((digits) => new RegExp(`[._-]?\\d{${digits}}(?=(\\.\\w+)?$)`));
 /** Logback's name for a file that it is about to compress. */
 const TEMPORARY = /\d{6,}\.tmp$/;
@@ -21,7 +21,7 @@ export interface Origin {
 export const beforeRotation = (path: string): string => path.replace(ROTATION, '');
 export const beforeCompression = (path: string): string =>
   path.replace(COMPRESSED, '').replace(TEMPORARY, '');
-/** Strips the digits from a file's name, to match the files of a log that takes a new name at each rotation. */
+/** Removes the digits from a file's name, so that app-01.log and app-02.log compare as equal. */
 export const withoutNumbers = (path: string): string => path.replace(/\d+(?=[^/\\]*$)/g, '');
 
 /** The paths that the file may have had before a rotation, the most likely one first. */

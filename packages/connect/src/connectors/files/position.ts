@@ -1,4 +1,4 @@
-/** What is stored about a file. Earlier versions did not store the optional fields. */
+/** The read position that the file source commits for each file. Older releases did not store the optional fields. */
 import type { Checksum, Mark } from './content.ts';
 import type { ParserState } from './entries.ts';
 
@@ -15,26 +15,26 @@ export interface Position {
   /** The file's modification time when it was last read. `size` is its size at that time, after decompression. */
   readonly modifiedMs?: number;
   readonly size?: number;
-  /** The `FileState.version` at which the file is known to match the cursor's checksum. */
+  /** The file's size, mtime and ctime when its checksum was last verified. If unchanged, the check is skipped. */
   readonly version?: string | undefined;
   /** Rotated files modified up to this time are skipped: they were already read, or predate the pipeline. */
   readonly knownUntilMs?: number | undefined;
-  /** Whether the file is a copy made by copytruncate. Its last line and its header carry over to the next file. */
+  /** Whether logrotate's copytruncate made this file, so that its last line may continue in the next file. */
   readonly isCopy?: boolean;
   readonly missingSinceMs?: number | undefined;
   /** How far the file has been read. Undefined means that nothing has been read. */
   readonly cursor?: Cursor | undefined;
 }
 
-/** A byte offset in a file, with the parser's state there. A truncation resets the offset, but keeps the state. */
+/** How far a file has been read: the byte offset, and the parser's state, such as the CSV column names. */
 export interface Cursor extends Readonly<ParserState>, Mark {
   readonly encoding: string;
   readonly checksum?: Checksum | undefined;
   /** The beginning of an unfinished record, saved so that it can be joined with the bytes that follow `offset`. */
   readonly carried?: { readonly base64: string; readonly before: number } | undefined;
   /**
-   * If set, a truncated file counts as a continuation of its old content only if it now begins with
-   * zero bytes. Those appear when the logging program keeps writing at its old offset.
+   * Set after the file was truncated. It means: keep the parser's state, such as the CSV header,
+   * only if the file now starts with zero bytes. Those show that the same program kept writing.
    */
   readonly needsHole?: boolean | undefined;
   /** The size of the file when it was first read. */

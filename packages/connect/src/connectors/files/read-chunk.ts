@@ -11,7 +11,7 @@ import type { Flush } from './entries.ts';
 import type { Cursor, Position } from './position.ts';
 import type { Settings } from './settings.ts';
 
-/** The most bytes of an unfinished line to save in a file's position, which itself has to fit into one record. */
+/** The longest unfinished line to store with a file's read position, which is committed as a single record. */
 const CARRIED_BYTES_MAX = 256 * 1024;
 const HEADER_BYTES = 4096;
 const NO_HEADER = 'the file was truncated, and has lost its header; set "columns"';
@@ -39,7 +39,7 @@ export async function readChunk(
   const key = Buffer.from(`${settings.host}:${path}`);
   const cursor = stored?.offset ? stored : await firstCursor(content, file, stored, settings);
   if (stored && carriedOf(stored).length > 0 && !stored.cut && !cursor.carried) {
-    // The unfinished record from before the truncation does not continue here, so emit it as it is.
+    // The file was truncated in mid-line, and then started afresh. Emit the partial line as it is.
     const chunk = new Chunk(carriedOf(stored), stored.encoding);
     const { records } = new Entries(chunk, { ...stored }, settings, key, 'line');
     return { records, cursor: restarted(stored), isLast: false, isDrained: false };
@@ -64,8 +64,9 @@ export async function readChunk(
   const kept = isKept
     ? all.subarray(entries.lastStart * chunk.unitBytes, taken)
     : carried.subarray(taken);
-  // A file that grows beyond `firstSize` is treated as an append-only log. A document that is saved
-  // repeatedly without a final newline grows too, so in that case reset `firstSize`.
+  // A file that outgrows its first size is taken for a log, and we wait longer for its last
+  // newline. If our last read ended without a newline, it may be a re-saved document, so measure
+  // anew.
   const firstSize = cursor.cut === 'unended' ? file.size : (cursor.firstSize ?? file.size);
   const moved: Cursor = {
     ...state,
@@ -82,7 +83,7 @@ export async function readChunk(
   return { records, cursor: moved, isLast, isDrained, hasSplitLine };
 }
 
-/** The cursor for a file that was truncated without a copy. */
+/** Resets a cursor to offset 0 after its file was truncated. Keeps the CSV header and the line count. */
 export const restarted = (cursor: Cursor): Cursor => ({
   ...cursor,
   offset: 0,
@@ -93,7 +94,10 @@ export const restarted = (cursor: Cursor): Cursor => ({
   checksum: undefined,
 });
 
-/** After a copytruncate, moves the copy's unfinished last record to the live file. Returns both new cursors. */
+/**
+ * logrotate's copytruncate can split a line between the copy and the emptied live file. Moves the
+ * line's first part from the copy's cursor to the live file's cursor, and returns both cursors.
+ */
 export async function carriedOver(
   content: Content,
   file: FileState,
@@ -114,8 +118,8 @@ export async function carriedOver(
 }
 
 /**
- * Returns a cursor past any leading zeros and BOM. If the file continues the text that it had
- * before a truncation, the cursor keeps the parser's state from `earlier`.
+ * Returns the cursor for starting to read a file, past any zero bytes and BOM. `earlier` is the
+ * cursor from before a truncation. Its CSV header and partial line are kept if the text continues.
  */
 async function firstCursor(
   content: Content,
@@ -147,7 +151,7 @@ async function firstCursor(
   };
 }
 
-/** Whether a truncated file starts over: it repeats the CSV header, or its last JSON line was already complete. */
+/** Guesses whether a truncated file now holds a new document, for example because it repeats the CSV header. */
 function beginsAnew(head: Buffer, earlier: Cursor, settings: Settings): boolean {
   const chunk = new Chunk(head, earlier.encoding);
   if (settings.format === 'jsonl')
@@ -161,7 +165,7 @@ function beginsAnew(head: Buffer, earlier: Cursor, settings: Settings): boolean 
 const firstFields = (chunk: Chunk, { delimiter }: Settings): readonly string[] =>
   readRow(chunk, 0, delimiter ?? delimiterOf(chunk.units, 0)).fields;
 
-/** Returns the bytes of the cursor's unfinished record, or none if they were saved for a different offset. */
+/** Returns the partial line that is saved in the cursor. It is empty if the cursor has moved since the save. */
 const carriedOf = ({ carried, offset }: Cursor): Buffer =>
   Buffer.from(carried?.before === offset ? carried.base64 : '', 'base64');
 

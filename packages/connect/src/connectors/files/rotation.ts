@@ -31,10 +31,10 @@ export interface Member {
 }
 
 export interface Log {
-  /** The known files of the log. This list and `rotated` are sorted oldest first. */
+  /** The files of this log that we already have a read position for, oldest first. */
   readonly members: readonly Member[];
   readonly rotated: readonly Rotated[];
-  /** The file that has the log's name now. */
+  /** The live file: app.log itself, as opposed to a rotated file such as app.log.1. */
   readonly current: Listed | undefined;
   /** Whether this is the first scan since the worker started, so rotations may have happened unobserved. */
   readonly isResumed: boolean;
@@ -96,8 +96,7 @@ export class RotationFinder {
       return undefined;
     let shorter: Rotated | undefined;
     for (const file of this.#unexplained()) {
-      // Old files are skipped below, unless their name and modification time suggest that they are
-      // the compressed version of the file we are looking for.
+      // Whether `file`, going by its name and mtime, is the compressed form of our vanished file.
       const isSame =
         !isInPlace(member) &&
         (file.form === 'same' ? file.modifiedMs >= modifiedMs : file.modifiedMs === modifiedMs);
@@ -148,9 +147,8 @@ export class RotationFinder {
   }
 
   /**
-   * Whether `file` is a rotation of this log. A name like app2.log may be a separate log. It counts
-   * only if app.log has rotated to such a name before, or if it is compressed and app.log has just
-   * vanished.
+   * Whether `file` was rotated from this log, say app.log. A name like app2.log is ambiguous: it
+   * counts only if app.log has rotated to such a name before, or vanished and `file` is compressed.
    */
   #belongs(file: Rotated, member: Member): boolean {
     const own = [...this.#log.rotated.filter((each) => each.isFollowed), ...this.#heirs.values()];
@@ -159,7 +157,7 @@ export class RotationFinder {
     return hasVanished && !member.position.missingSinceMs && COMPRESSED.test(file.path);
   }
 
-  /** Whether `file` duplicates a file that is read anyway. An uncompressed copy may still be growing. */
+  /** Whether `file` is a copy or gzip archive of another file that we read, so its lines would be duplicates. */
   async #isCopy(file: Rotated, seeker?: Member): Promise<boolean> {
     const { current, members } = this.#log;
     const content = await this.#open(file);
@@ -178,14 +176,14 @@ export class RotationFinder {
       originals.push({ content: await this.#open(other) });
     for (const { content: original, status } of originals) {
       if (original === undefined || original.isPacked || !(await original.has(end))) continue;
-      // Sizes must match, unless the original was deleted: a program that still had it open may
-      // have appended to it after it was compressed.
+      // A gzip archive is a duplicate if it unpacks to the original's size. A deleted original may
+      // be longer, because a program that still has it open can keep appending.
       if (status === 'deleted' || (await original.state()).size === end.offset) return true;
     }
     return false;
   }
 
-  /** Whether the log has an empty, uncompressed rotated file, of which an empty gzip archive may be a duplicate. */
+  /** Whether any uncompressed rotated file of this log is empty. */
   async #hasEmptyOriginal(): Promise<boolean> {
     const originals = this.#log.members
       .filter(({ status }) => status === 'renamed' || status === 'deleted')
@@ -216,8 +214,8 @@ export class RotationFinder {
           modifiedMs > latestMs(position) || (hasRest && modifiedMs === position.modifiedMs),
       );
     } else if (isNewest && content && !isInPlace(member)) {
-      // If our open file was deleted, the oldest of these archives is its compressed copy. We can
-      // still read those lines from the open file, so that archive is not needed.
+      // Find archives with lines that we cannot read. If our file was compressed and deleted, its
+      // own archive (the oldest) does not count, because we still have the deleted file open.
       const { modifiedMs } = await content.state();
       const later = archives.filter((file) => file.modifiedMs >= modifiedMs);
       unread = later.slice(status === 'renamed' ? 0 : 1);

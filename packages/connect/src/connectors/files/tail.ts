@@ -28,7 +28,7 @@ interface Seen extends FileState {
   readonly sinceMs: number;
   readonly hasGrown: boolean;
   quietMs: number;
-  /** Set to a read's `flush` argument if it found no records, so that we do not repeat it on an unchanged file. */
+  /** The `flush` mode of the last read, if it found no records. That read is not repeated until the file changes. */
   fruitless?: Flush | undefined;
   isCompared?: boolean;
   /** Whether the unterminated last line is held back because a writer has the file open. */
@@ -41,17 +41,17 @@ export class Tail {
   unreadBytes = 0;
   /** Whether the file has been read to its current end. */
   isDrained = false;
-  /** Whether the bytes already read were truncated or overwritten. If so, this tail returns no more records. */
+  /** Whether the part of the file that we already read was truncated or overwritten. If so, reading stops. */
   isOverwritten = false;
   /** Whether the last listing had the file under another path, or not at all. */
   isRenamed = false;
-  /** When the file was last listed or last produced records. */
+  /** When the file last appeared in a directory listing or yielded records. Used to close files that are gone. */
   aliveAtMs: number = Date.now();
   readonly id: string;
   readonly content: Content;
   readonly #settings: Settings;
   readonly #deps: TailDeps;
-  /** Since when this rotated file has continuously ended in an incomplete entry. */
+  /** When we began waiting for this rotated file's incomplete last record to be finished. */
   #heldSinceMs: number | undefined;
   #seen: Seen | undefined;
   #pinned: Mark | undefined;
@@ -74,13 +74,13 @@ export class Tail {
     this.#deps = deps;
   }
 
-  /** Whether this file has unread lines that the log's newer files must wait for. The wait has a time limit. */
+  /** Whether this file (say app.log.1) must be read further before newer ones (app.log), to keep lines in order. */
   get comesFirst(): boolean {
     const writtenOnMs = (this.#seen?.sinceMs ?? 0) - (this.#heldSinceMs ?? Infinity);
     return !this.isDrained && !this.#seen?.isHeld && writtenOnMs < this.#settings.flushAfter;
   }
 
-  /** Whether the folder must be listed again before this file can produce records. */
+  /** Whether the file may have been truncated, so we must scan its folder for a rotated copy before reading on. */
   get needsListing(): boolean {
     return this.isOverwritten || (offsetOf(this.position) === 0 && this.#pinned === undefined);
   }
@@ -92,7 +92,7 @@ export class Tail {
     return this.isDrained && (await this.content.state()).version === seen.version;
   }
 
-  /** Hashes the last bytes of a file that we have not read yet, so that a later truncation can be detected. */
+  /** If reading has not begun yet, remembers a hash of the file's last bytes, to detect a later truncation. */
   async pin(): Promise<void> {
     if (offsetOf(this.position) === 0) this.#pinned = await this.content.end();
   }
@@ -111,7 +111,7 @@ export class Tail {
     this.#seen = seen;
   }
 
-  /** Returns the next records, or undefined without progress. `next` is the following file of the same log. */
+  /** Reads more records, or returns undefined if it cannot. If this file is app.log.1, `next` is app.log. */
   async read(next: Tail | undefined): Promise<SourceRecord[] | undefined> {
     const seen = defined(this.#seen, 'the state of a file');
     const isRotated = next !== undefined && this.isRenamed;
@@ -173,7 +173,7 @@ export class Tail {
     return [];
   }
 
-  /** Guesses whether an unterminated last line is complete, from the idle time and from open writers. */
+  /** Guesses whether a last line without a newline is complete, as when the file is idle and no writer has it open. */
   async #hasLineEnded(seen: Seen, isRotated: boolean): Promise<boolean> {
     const { flushAfter, lineEndTimeout, lineEndDefaults, follow } = this.#settings;
     const { firstSize = seen.size } = this.position.cursor ?? {};
@@ -213,7 +213,8 @@ export class Tail {
       (await this.content.extended(empty, checksum.to)).value !== checksum.value;
     this.#nextComparisonMs = startedMs + COMPARISON_FACTOR * (performance.now() - startedMs);
     if (this.isOverwritten || checksum.to === cursor.offset) return;
-    // An older release moved the cursor without extending the checksum, so extend it now.
+    // In a position stored by an older release, the checksum may not cover all bytes read. Extend
+    // it.
     const whole = await this.content.extended(checksum, cursor.offset);
     this.position = { ...this.position, cursor: { ...cursor, checksum: whole } };
   }

@@ -1,7 +1,4 @@
-/**
- * Which files are open for writing. Linux shows that in /proc, for the processes that this one may inspect. Other writers
- * look like ones that have closed their files.
- */
+/** Finds out from Linux's /proc whether a file is open for writing. Processes that we may not inspect are missed. */
 import { constants } from 'node:fs';
 import { lstat, readdir, readlink, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
@@ -15,7 +12,7 @@ const INVISIBLE = new Set(['ENOENT', 'ESRCH', 'EACCES', 'EPERM', 'ESTALE']);
 export class Writers {
   #last: { startedMs: number; expiresMs: number; links: Map<string, string[]> } | undefined;
 
-  /** Whether the file is open for writing. `path` is its path before rotation, `changedMs` its last seen change. */
+  /** Whether any process has the file `id` open for writing. `changedMs` is when the file last changed. */
   async has(id: string, path: string, changedMs: number): Promise<boolean> {
     if (await this.#isListed(id, path)) return true;
     const startedMs = Date.now();
@@ -28,9 +25,8 @@ export class Writers {
   }
 
   /**
-   * Whether the last scan of /proc shows the file open for writing. It only stats the descriptors
-   * with the same folder or name as `path`, because any other could be on a network disk that
-   * hangs.
+   * Whether the last scan of /proc shows the file open for writing. Only open files with the same
+   * folder or name as `path` are examined, because `stat` on an unrelated network disk could hang.
    */
   async #isListed(id: string, path: string): Promise<boolean> {
     for (const link of partsOf(path).flatMap((part) => this.#last?.links.get(part) ?? [])) {

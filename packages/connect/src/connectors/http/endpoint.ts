@@ -1,4 +1,4 @@
-/** Requests to one URL, and what their answers mean. Messages name only its origin, because a webhook's path is a secret. */
+/** The HTTP client of the HTTP sink. Error messages omit the URL's path, because a webhook's path is a secret. */
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -79,7 +79,7 @@ export class Endpoint {
     if (Number.isNaN(waitMs) || answer.status < 400) throw this.#errorOf(answer);
     const untilMs = Date.now() + Math.min(waitMs, RETRY_AFTER_MS_MAX);
     this.#notBeforeMs = Math.max(this.#notBeforeMs, untilMs);
-    // Some services report a rate limit with 403.
+    // A 403 with Retry-After is a rate limit, so throw a retriable error instead of a fatal one.
     throw answer.status === 403 ? new Error(this.#describe(answer)) : this.#errorOf(answer);
   }
 

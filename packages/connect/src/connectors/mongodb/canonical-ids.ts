@@ -1,21 +1,24 @@
 /**
- * Normalizes `_id` values for choosing a partition. MongoDB treats `1`, `1.0` and
- * `{"$numberLong":"1"}` as the same `_id`, and with a collation also "Ann" and "ann". Their record
- * keys differ, but they must share a partition to stay in order. Numbers are converted to the first
- * number type seen in the collection, so ids that all have one type hash just like their keys.
+ * Normalizes `_id` values before they are hashed to choose a partition. MongoDB treats `1`, `1.0`
+ * and `{"$numberLong":"1"}` as the same `_id`, and with a collation also "Ann" and "ann". Changes
+ * to that document must share a partition to stay in order. So numbers are converted to the first
+ * number type seen in the collection, which leaves ids unchanged if they all have the same type.
  */
 import { splitNumber } from 'lossless-json';
 import type { CollationOptions } from 'mongodb';
 import { doubleOf } from './from-bson.ts';
 
 type NumberType = 'Int' | 'Long' | 'Double' | 'Decimal';
-/** The BSON type to convert each number in an `_id` to. Keyed by the number's index in the id and its size range. */
+/**
+ * The BSON types to which the numbers in an `_id` are normalized for partitioning. For example, `{
+ * "1 small": "Long" }` means that an id's first number becomes a Long if it is a 32-bit integer.
+ */
 export type NumberTypes = Readonly<Record<string, NumberType>>;
 
 /** A compound `_id` can hold many numbers. A BSON type is remembered separately for only this many of them. */
 const PLACES_MAX = 16;
 const STRING = String.raw`"[^"\\]*(?:\\.[^"\\]*)*"`;
-/** Tokenizes an id. ObjectIds, binary data, dates and field names match no group, and so stay unchanged. */
+/** Finds the numbers and strings in an `_id`'s JSON, skipping field names, ObjectIds, binary data and dates. */
 const TOKEN = new RegExp(
   [
     String.raw`\{"\$(?:oid|binary|date|timestamp)":[^}]*\}`,

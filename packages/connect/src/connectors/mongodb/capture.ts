@@ -1,6 +1,7 @@
 /**
- * Takes a resume token, copies each collection in the order of `_id`, and then follows the changes after the token. The copy
- * need not be of one moment: whatever changes meanwhile comes again afterwards. So it can also continue where it stopped.
+ * Runs the MongoDB source: takes a resume token, copies each collection in `_id` order, and then
+ * streams the changes since the token. Those include all writes made during the copy, so the copy
+ * needs no consistent snapshot, and can resume after an interruption.
  */
 import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
@@ -23,7 +24,7 @@ import { parseInOrder, toBson } from './to-bson.ts';
 /** The position in the change stream, stored under the name `STREAM`. */
 interface StreamPosition {
   readonly token?: ResumeToken | undefined;
-  /** The collections of the event at `token`. MongoDB can resume there only if the stream's filter includes them. */
+  /** The collections that the last event touched. MongoDB resumes after an event only if we still watch them. */
   readonly last?: readonly string[];
 }
 
@@ -60,7 +61,7 @@ interface Settings {
 const STREAM = '$stream';
 const BATCH_BYTES = 1024 * 1024;
 const CURSOR_DOCUMENTS = 2_000;
-/** A position is stored after this many records at the latest, which matters with a slow transform. */
+/** The most records per batch. Progress is committed only between batches, and a transform may be slow. */
 const BATCH_RECORDS = 500;
 /** The reasons why a change stream cannot resume, by MongoDB's error code. */
 const CANNOT_RESUME = new Map([
@@ -240,7 +241,7 @@ export class Capture {
     }
   }
 
-  /** Turns an event into records. `current` is set if the document only seems gone because its shard key changed. */
+  /** Turns a change event into records. If the document's shard key has changed, `current` is its latest version. */
   #recordsOf(event: ChangeEvent, current: Buffer | undefined): SourceRecord[] {
     const envelopes = this.#collections.get(event.ns?.coll ?? '')?.envelopes;
     if (envelopes === undefined) return [];
@@ -251,7 +252,7 @@ export class Capture {
     return envelopes.changed({ ...event, documents: [key, before, current, updated] });
   }
 
-  /** Updates and returns the positions of the collections whose `numberTypes` have changed since the last call. */
+  /** Returns the positions to commit for collections in which an `_id` had a kind of number not seen before. */
   #newNumberTypes(): Record<string, Position> {
     const changed = [...this.#collections].filter(
       ([, { ids, position }]) => position.numberTypes && position.numberTypes !== ids.numberTypes,
@@ -300,7 +301,7 @@ export class Capture {
     return this.#connection.db.collection(name).estimatedDocumentCount();
   }
 
-  /** Throws unless the collection's changes can be followed from `stored`. */
+  /** Prepares to capture a collection. Throws if it is missing, or was recreated since the `stored` position. */
   async #open(name: string, stored?: CopyPosition, topics?: SourceTopics): Promise<Captured> {
     const { db } = this.#connection;
     const [found] = await db.listCollections({ name }, { nameOnly: false }).toArray();
@@ -317,8 +318,8 @@ export class Capture {
     let position = stored ?? { uuid, isCopied: !this.#settings.copy, numberTypes: {} };
     if (position.uuid !== uuid) throw replaced(name);
     const topic = topicOf(this.#settings.name, db.databaseName, name);
-    // A position without `numberTypes` is from a release that partitioned by the raw `_id`. Switch
-    // to normalized ids only if the topic has one partition, where no key can move.
+    // Older releases chose the partition by the raw `_id`, and stored no `numberTypes`. Normalizing
+    // ids could move keys to other partitions, so turn it on only if the topic has a single one.
     if (position.numberTypes === undefined && (await topics?.partitionCount(topic)) === 1)
       position = { ...position, numberTypes: {} };
     const collation = found.options?.['collation'] as CollationOptions | undefined;

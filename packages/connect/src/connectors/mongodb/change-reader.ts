@@ -64,7 +64,7 @@ export class ChangeReader {
     this.#cursor = isEarlierDriver ? innerCursor(connection.mongodb, this.#stream) : this.#stream;
   }
 
-  /** The position after the last batch. It also advances without events, which keeps it within the oplog. */
+  /** The resume token after the last batch. MongoDB advances it even while no events arrive. */
   get token(): ResumeToken | undefined {
     const token = this.#stream.resumeToken as ResumeToken | null;
     // In older drivers, `resumeToken` can lag behind the last event, so return the later of the
@@ -120,7 +120,7 @@ function innerCursor({ BSON }: Driver, stream: Stream): Cursor {
   if (cursor.options !== undefined) Object.assign(cursor.options, RAW_AGGREGATION);
   return {
     bufferedCount: () => cursor.bufferedCount(),
-    // A cursor kills itself after an error. Driver 5.0 would try that again, and leave a rejection unhandled.
+    // Do not close a cursor that an error has killed: driver 5.0 would leave a rejection unhandled.
     close: () => (cursor.killed ? Promise.resolve() : stream.close()),
     async tryNext() {
       const bytes = await cursor.tryNext();
@@ -129,7 +129,7 @@ function innerCursor({ BSON }: Driver, stream: Stream): Cursor {
   };
 }
 
-/** Resolves to undefined when the time is over or the signal is aborted. */
+/** Waits for `work`, but resolves to undefined after `ms` or when `signal` is aborted. */
 async function within<Value>(
   work: Promise<Value>,
   ms: number,

@@ -35,7 +35,7 @@ export const collectionName: z.ZodType<string> = z
   .string()
   .regex(/^(?!system\.)[^$]+$/, 'use the name of a collection, without "$" and "system."');
 
-/** With these options, an aggregation returns bytes. Earlier drivers need the second one. */
+/** Options that make an aggregation return raw BSON. Older drivers also need `documentsReturnedIn` for that. */
 export const RAW_AGGREGATION: object = { raw: true, documentsReturnedIn: 'firstBatch' };
 
 const UNAUTHORIZED = 13;

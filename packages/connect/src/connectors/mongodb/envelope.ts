@@ -38,13 +38,16 @@ export interface ChangeEvent {
 const DOCUMENT_BYTES_MAX = 16 * 1024 * 1024;
 const [BEFORE, AFTER] = ['$fullDocumentBeforeChange', '$fullDocument'];
 
-/** Builds an aggregation expression for the field `path`. It gives `false` if `path` plus `others` are too large. */
+/** A MongoDB expression that gives the field `path`, or `false` if it and the fields `others` total over 16 MiB. */
 function ifItFits(path: string, ...others: string[]): object {
   const sizes = [path, ...others].map(($bsonSize) => ({ $bsonSize }));
   return { $cond: [{ $and: [path, { $gt: [{ $sum: sizes }, DOCUMENT_BYTES_MAX] }] }, false, path] };
 }
 
-/** Projects a change event. Its documents go into an array, the only place where the driver leaves them raw. */
+/**
+ * The change stream's `$project` stage. It puts an event's documents into one array, because we
+ * need them as raw BSON, and the driver's `fieldsAsRaw` option only works for arrays.
+ */
 export const PROJECTION: object = {
   operationType: 1,
   ns: 1,
@@ -81,7 +84,7 @@ interface Settings {
   readonly name: string;
   readonly collection: string;
   readonly ids: CanonicalIds;
-  /** Whether to partition by the raw key instead of the normalized `_id`, as an older release did in this topic. */
+  /** True if an older release began this topic. Ids are then hashed as they are, so no key changes its partition. */
   readonly keepsPartitions: boolean;
   readonly logger: ClientLogger;
 }
@@ -147,9 +150,8 @@ export class Envelopes {
     };
     const { id } = this.#read(key);
     if (op === 'd') return this.#deletion(id, envelope);
-    // A write can change the type of `_id` (1 to 1.0), and so the record's key. For an update,
-    // check that it set `_id` itself, because `after` is looked up later and may show a newer
-    // write.
+    // A write can change `_id` from 1 to 1.0, which changes the record's key. Ignore the new id if
+    // this update did not set `_id`: MongoDB fetches `after` later, so it may show a newer write.
     const newId = after?.id ?? id;
     if (newId === id || (updated !== undefined && !ID_PATH.test(updated.json)))
       return [this.#record(id, envelope)];

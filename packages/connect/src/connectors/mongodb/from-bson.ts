@@ -19,7 +19,7 @@ export class BsonReader {
     this.#bytes = bytes;
   }
 
-  /** The text of the document, and that of its `_id`. */
+  /** Reads one BSON document, and returns it as JSON text, along with the JSON text of its `_id`. */
   document(isArray = false): { json: string; id: string } {
     const items: string[] = [];
     let id = 'null';

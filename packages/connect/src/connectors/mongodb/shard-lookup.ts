@@ -51,7 +51,7 @@ export class ShardLookup {
       const canonical = new Set(existing.map(({ id }) => ids.of(id)));
       for (const { id, event } of missing) if (canonical.has(ids.of(id))) moved.add(event);
       const inserted = own.filter(({ event }) => event.operationType === 'insert');
-      // Ask twice, because a single query can see a moving document on both shards.
+      // Look for duplicate ids twice, since one query can see a migrating document on both shards.
       const suspects = await this.#occurring(collection, inserted, 2);
       const [twice] = await this.#occurring(collection, suspects, 2);
       if (twice !== undefined) this.#logger.warn(DUPLICATE_ID, { collection, id: twice.id });

@@ -5,7 +5,7 @@ import { isObject, jsonOf, parseJson } from '../../values.ts';
 import type { Driver } from './connection.ts';
 
 const DEPTH_MAX = 100;
-/** Matches the joined field names of an Extended JSON wrapper. An object with any other field is plain data. */
+/** Matches the comma-joined keys of an Extended JSON value, such as `$oid` in `{"$oid":"…"}`. */
 const WRAPPER =
   /^\$(oid|date|number(Int|Long|Double|Decimal)|binary|uuid|timestamp|regularExpression|symbol|(min|max)Key|undefined|code(,\$scope)?)$/;
 
@@ -14,7 +14,10 @@ const MARKED_NAME = /"\\u0000#(?=\d+":)/g;
 /** The prefix that `parseInOrder` gives numeric field names. No BSON name has a zero byte, so it cannot clash. */
 const MARK = '\0#';
 
-/** Parses JSON in field order. Integer-like names, which JavaScript would move, get a prefix that `toBson` removes. */
+/**
+ * Parses JSON and keeps the order of its fields. JavaScript would move a name such as "7" to the
+ * front, so such names get a temporary prefix, which `toBson` removes.
+ */
 export const parseInOrder = (text: string): unknown =>
   parseJson(text.replace(NUMERIC_NAME, '$1\\u0000#'));
 

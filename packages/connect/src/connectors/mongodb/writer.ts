@@ -26,7 +26,7 @@ export const OFFSETS = 'relevo_offsets';
 const DUPLICATE_KEY = 11000;
 const IMMUTABLE_FIELD = 66;
 const WRITE_CONFLICT = 112;
-/** The server's codes for what is wrong with a document. */
+/** The MongoDB error codes that mean that the document itself is invalid, so that a retry cannot help. */
 const REFUSALS = new Set(
   Object.values({
     value: [2, 14, 15],
@@ -36,11 +36,11 @@ const REFUSALS = new Set(
     size: [10334, 17419, 17420],
   }).flat(),
 );
-/** Matches the driver's errors for a large document, which have no code. From 17 MiB on, it overruns its buffer. */
+/** Matches the driver's errors for an oversized document. From 17 MiB on, it throws a plain RangeError. */
 const TOO_LARGE = /^RangeError|^MongoInvalidArgumentError: Document is larger/;
 const CONFLICT_RETRY = { initialMs: 10, maxMs: 500 };
 const CONFLICTS_MAX = 10;
-/** How many documents to retry per transaction after a unique index conflict. Few, as one failure aborts them all. */
+/** The batch size for retrying documents that violated a unique index. Small, as one failure aborts the batch. */
 const CHUNK_KEYS = 32;
 /** A transaction must be short, so a large collection is emptied in several. */
 const DELETIONS_MAX = 5_000;
@@ -53,7 +53,7 @@ interface StoredOffset {
   readonly offset: number;
   /** The MongoDB session of the worker that last took this partition over. */
   readonly session: ClientSession['id'];
-  /** A counter that each transaction raises, because a no-op update would not conflict with other transactions. */
+  /** Incremented by each transaction, so that MongoDB locks this document even if `offset` stays the same. */
   readonly writes: number;
 }
 
@@ -167,8 +167,8 @@ export class Writer implements TableWriter<Row> {
       while (!isEmpty) await this.#transact(this.offset, deleteSome);
     } catch (error) {
       if (codeOf(error) !== WRITE_CONFLICT) throw error;
-      // Writes from other partitions keep aborting our transaction. Remove their writers' session
-      // ids, so that those writers fail and pause before they restart.
+      // Other partitions' writes keep aborting our transaction. Fence their writers by clearing the
+      // session ids stored with their offsets. They then fail and back off, and we can retry.
       const others = { ...this.#all('partition'), _id: { $ne: this.#id } };
       await this.#offsets.updateMany(others, { $unset: { session: 1 } });
       return false;
@@ -252,7 +252,10 @@ export class Writer implements TableWriter<Row> {
     return [{ deleteOne: { filter } }, ...operationsOf([...kept, ...writes])];
   }
 
-  /** Commits if `work` returns true. MongoDB aborts a transaction that meets another one, so `work` may run again. */
+  /**
+   * Runs `work` and stores `nextOffset` in one transaction, which commits if `work` returns true.
+   * After a write conflict with another transaction, `work` is run again.
+   */
   async #transact(nextOffset: number, work: () => Promise<boolean>): Promise<boolean> {
     const [session, { signal }] = [this.#session, this.#partition];
     const mine: Document = { _id: this.#id, offset: this.offset, session: session.id };
@@ -295,8 +298,8 @@ function classified(error: unknown): unknown {
   if (TOO_LARGE.test(String(error)))
     return new RefusedError('it is larger than the 16 MiB that MongoDB takes');
   if (codeOf(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
-  // With a case-insensitive collation, this write may be for the `_id` "ann" while the initial copy
-  // already stored a newer "Ann". A later deletion resolves that, so treat it as a conflict.
+  // With a case-insensitive collation, a write for the `_id` "ann" fails if "Ann" is stored, since
+  // `_id` is immutable. A later record may delete "Ann", so report a conflict, which is retried.
   if (codeOf(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
     return new ConflictError(messageOf(error));
   return REFUSALS.has(codeOf(error)) ? new RefusedError(messageOf(error)) : error;

@@ -73,7 +73,7 @@ export function operationsOf(writes: readonly Write[]): AnyBulkWriteOperation[] 
     .sort((a, b) => Number('deleteOne' in b) - Number('deleteOne' in a));
 }
 
-/** Derives `_id` from a record's key. A single field is unwrapped, and Debezium's `id` is parsed as JSON. */
+/** Derives `_id` from a record's key. A key with one field, such as `{"id":7}`, gives that field's value. */
 function idOf(key: unknown, isExtended: boolean): unknown {
   const [only, second] = isObject(key) ? Object.entries(key) : [];
   if (only === undefined || second !== undefined || only[0].startsWith('$')) return key;
@@ -81,7 +81,7 @@ function idOf(key: unknown, isExtended: boolean): unknown {
   return isExtended && name === 'id' && typeof value === 'string' ? parseInOrder(value) : value;
 }
 
-/** Returns the record's Debezium envelope if its value contains `text`. That test avoids most parsing. */
+/** Parses the record as a Debezium change event. To save time, returns undefined unless its bytes contain `text`. */
 function envelopeWith(text: string, { value }: SinkRecord): Record<string, unknown> | undefined {
   const fields = value !== null && bufferOf(value).includes(text) && decode(value);
   return isObject(fields) && 'op' in fields && 'after' in fields ? fields : undefined;

@@ -44,7 +44,7 @@ export async function compare(target: Target, verification: SinkVerification<Row
   }
 }
 
-/** Compares one partition with its files. `waiting` is sorted by descending first offset. */
+/** Compares a partition's records with its files. `waiting` has a reader for each file, the oldest one last. */
 async function comparePartition(
   waiting: Reader[],
   range: DeliveredRange,
@@ -85,7 +85,7 @@ interface Line {
 
 class Reader {
   readonly file: OwnFile;
-  /** False if the lines have no offsets and the file's first record has expired, so they cannot be paired up. */
+  /** False if lines can only be matched to records by counting, but retention has deleted the file's first record. */
   readonly isComparable: boolean;
   readonly #range: DeliveredRange;
   readonly #verification: SinkVerification<Row>;
@@ -116,7 +116,7 @@ class Reader {
     return posix.dirname(this.file.path) === posix.join(this.#range.topic, folder);
   }
 
-  /** Reads on to the lines for `offset`. Lines on the way are reported as extra, unless their records expired. */
+  /** Returns the file's lines for the record at `offset`. Reports earlier lines that should not exist as extra. */
   async take(offset: number): Promise<Line[]> {
     const found: Line[] = [];
     while (

@@ -73,7 +73,7 @@ function member(name: string, bytes: Uint8Array | null, embed?: typeof oneLineJs
   return `"${name}":${embed?.(text) ?? JSON.stringify(text)}`;
 }
 
-/** Puts a JSON object or array on one line as text, so numbers keep their digits. Other text gives undefined. */
+/** Replaces the line breaks in a JSON object or array with spaces. Returns undefined for any other text. */
 function oneLineJson(text: string): string | undefined {
   const trimmed = text.trim();
   if (

@@ -84,7 +84,8 @@ class HdfsStore implements Store {
       const upload = request(Location, { method: 'PUT', headers, signal });
       try {
         const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-          // `joined` copies each chunk, as `content` reuses its buffer and a Readable reads ahead.
+          // Copy each chunk, because `content` reuses its buffer while the stream may still hold
+          // it.
           const body = Readable.from(joined(content, 1), { objectMode: false });
           pipeline(body, upload.on('response', resolve).on('error', reject)).catch(reject);
           body.on('data', progress);

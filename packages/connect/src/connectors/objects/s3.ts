@@ -13,7 +13,7 @@ import type { Bytes, Store, StoredFile } from './store.ts';
 
 /** The part size of multipart uploads, which is S3's minimum. */
 const PART_BYTES = 5 * 1024 * 1024;
-/** S3 answers a copy only when it is done, so a copy gets one `timeout` per this many bytes of `maxSize`. */
+/** Copying a large object is slow, so the timeout of a copy is multiplied by `maxSize` / COPY_BYTES. */
 const COPY_BYTES = 256 * 1024 * 1024;
 const CLEAN_UP_MS = 5_000;
 
@@ -253,7 +253,7 @@ class S3Store implements Store {
 const isMissingKey = (error: unknown): boolean =>
   error instanceof Error && error.name === 'NoSuchKey';
 
-/** Only the last part is smaller than `PART_BYTES`, and none is larger: R2 refuses parts of different sizes. */
+/** Splits the content into parts of `PART_BYTES` and a remainder. Cloudflare R2 requires equal part sizes. */
 async function* partsOf(content: Bytes): AsyncIterable<Buffer> {
   let part = Buffer.allocUnsafe(PART_BYTES);
   let filled = 0;

@@ -13,7 +13,7 @@ import type { Store } from './store.ts';
 import { FileWriter } from './writer.ts';
 import type { Target } from './writer.ts';
 
-/** Batches are small, or more objects would survive garbage collection and V8 would double its young generation. */
+/** Records per batch. Larger batches outlive V8's minor garbage collections, which makes the heap grow. */
 const BATCH_RECORDS = 250;
 const UPLOADS_MAX = 2;
 /** S3 copies at most 5 GB in one call. */

@@ -1,4 +1,4 @@
-/** Keeps the lines of a partition's next files on disk: one temporary file, however many folders they go to. */
+/** Buffers a partition's output lines in one temporary file (the "spool") until they are uploaded. */
 import { Buffer } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ const FOLDERS_MAX = 500;
 const EXTENTS_MAX = 20_000;
 /** Adjacent byte ranges of the spool file that go to the same folder are merged up to this size. */
 const EXTENT_BYTES = 256 * 1024;
-/** A reused buffer. V8 lets about 32 MiB of dead buffers pile up before it collects them. */
+/** A shared write buffer. With a new one per write, about 32 MiB of garbage would pile up before V8 frees it. */
 const scratch = Buffer.allocUnsafe(EXTENT_BYTES);
 
 export interface Row {
@@ -40,7 +40,7 @@ export class Spool {
     unlinkSync(path);
   }
 
-  /** Whether the spool's in-memory index has reached its limit. */
+  /** Whether the spool tracks too many output folders or byte ranges in memory, and so should be uploaded now. */
   get isFull(): boolean {
     return this.folders.size >= FOLDERS_MAX || this.#extents >= EXTENTS_MAX;
   }

@@ -1,4 +1,4 @@
-/** What the sink needs from a place for files. Paths begin at its root, and have "/" between their parts. */
+/** The storage interface of the file sinks: S3, HDFS or a local folder. Paths are relative, separated by "/". */
 import { Buffer } from 'node:buffer';
 import { onAbort } from '@relevo/client/internal';
 

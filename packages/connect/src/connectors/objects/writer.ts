@@ -36,7 +36,7 @@ export interface Target {
 }
 
 export class FileWriter implements SinkWriter<Row> {
-  /** Normally undefined. After a failover or restore has blocked this writer, it is the `mark` passed to `seal`. */
+  /** Set only if this writer was fenced after a failover or restore. It is then a marker, not a real offset. */
   offset: number | undefined;
   readonly #target: Target;
   readonly #partition: SinkPartition;
@@ -102,7 +102,7 @@ export class FileWriter implements SinkWriter<Row> {
     const names = await this.#staged();
     const seal = names.find((name) => name.startsWith(SEAL_PREFIX));
     if (seal !== undefined) this.offset = parseInt(seal.slice(SEAL_PREFIX.length));
-    // Without a committed checkpoint id, we cannot tell which staged files are obsolete. Keep them.
+    // Leave the staged files alone if another cluster has taken over, or nothing is committed yet.
     if (seal !== undefined || committed === '') return;
     for (const name of names) {
       const { checkpoint, start, target } = parseStagedName(name);

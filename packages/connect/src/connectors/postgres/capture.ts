@@ -107,9 +107,8 @@ export class Capture {
     const { session, snapshot, positions } = this.#deps;
     const tables = this.#options.tables.filter(({ sql }) => !positions.all.get(sql)?.isCopied);
     if (positions.get(LOG).lsn !== NO_LSN && tables.length === 0) return;
-    // Commit the tables' positions before producing any row. After a crash, a non-empty topic
-    // without a position could be mistaken for leftovers of an earlier run, which must be
-    // truncated.
+    // Commit each table's position before its first row. If a restart found rows in the topic but
+    // no position, it would assume that the pipeline was reset, and emit a truncate event.
     yield* this.#commit(await this.#beginCopy(tables));
     const wanted = copy ? tables : [];
     const estimate = await estimateRows(snapshot, wanted);
@@ -139,7 +138,7 @@ export class Capture {
     snapshot.close();
   }
 
-  /** Takes the snapshot and sets the positions. Returns a truncation record for each table that is copied anew. */
+  /** Opens the database snapshot for copying. Returns a truncate event for each table whose topic is outdated. */
   async #beginCopy(tables: readonly Table[]): Promise<SourceRecord[]> {
     const { slot, copy, formatOf } = this.#options;
     const { session, snapshot, positions } = this.#deps;
@@ -258,7 +257,7 @@ export class Capture {
         );
   }
 
-  /** Finds and warns of tables partitioned by their keys' text, which may separate equal keys like 1.0 and 1.00. */
+  /** Returns, and warns about, tables in which equal keys like 1.0 and 1.00 may go to different topic partitions. */
   async #scatteredTables(): Promise<Set<Table>> {
     const { tables, outbox, pipeline } = this.#options;
     const { positions, topics, logger } = this.#deps;

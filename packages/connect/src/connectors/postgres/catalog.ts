@@ -18,7 +18,7 @@ export interface Column extends ValueType {
   readonly hasDefault: boolean;
   /** GENERATED ALWAYS AS IDENTITY: no update may set it. */
   readonly isFixed: boolean;
-  /** Whether only PostgreSQL can tell if two different texts are equal values in this column. */
+  /** Whether we cannot compare this column's values ourselves, as with intervals, where '1 day' = '24 hours'. */
   readonly hasOpaqueEquality: boolean;
   /** A COLLATE clause if the column's collation is nondeterministic, else an empty string. */
   readonly collate: string;

@@ -1,9 +1,9 @@
 /**
- * Turns replication messages into records, and tracks the position after them. A position covers
- * all transactions that commit before `lsn`, and the first `count` changes of the one that commits
- * at `lsn`, which PostgreSQL sends again in full after a restart. `count` includes changes that
- * give no record, so it does not depend on the settings. A row that `DeferredRows` buffers until
- * the commit is counted a second time when it is emitted.
+ * Turns PostgreSQL's replication messages into records, and tracks where to resume: `lsn` is the
+ * commit LSN of the current transaction, and `count` is how many of its changes we have handled.
+ * After a restart, PostgreSQL resends the whole transaction, and we skip the first `count` changes.
+ * Changes that produce no record are counted too, so that new settings cannot shift the count. A
+ * row that we buffer until the commit counts twice: when it is read, and when it is emitted.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -53,7 +53,7 @@ export class ChangeReader {
   readonly #selection: Selection;
   readonly #deps: ReaderDeps;
   readonly #relations = new Map<number, Known>();
-  /** The tables with a deferrable key whose new rows are buffered until the current transaction commits. */
+  /** The tables whose new rows we buffer until the commit, because a DEFERRABLE key allows duplicates until then. */
   readonly #holding = new Set<Known>();
   readonly #records: SourceRecord[] = [];
   #transaction: { readonly atMs: number; readonly xid: number } | undefined;
@@ -69,7 +69,7 @@ export class ChangeReader {
     [this.lsn, this.count] = [parseLsn(lsn), count];
   }
 
-  /** Yields the messages' records in batches, with `lsn` and `count` up to date at each. The last may be empty. */
+  /** Converts the messages to batches of records, advancing the resume position. The last batch may be empty. */
   async *read(messages: readonly Message[]): AsyncIterable<SourceRecord[]> {
     const records = this.#records;
     for (const message of messages) {
@@ -124,7 +124,7 @@ export class ChangeReader {
     if (lsn > this.lsn) [this.lsn, this.count] = [lsn, 0];
   }
 
-  /** Counts a change, and returns whether it is new rather than a replay from before the position. */
+  /** Counts a change of the current transaction. Returns false if it was already handled before a restart. */
   #countChange(): boolean {
     if (++this.#seen <= this.count) return false;
     this.count = this.#seen;
@@ -149,7 +149,7 @@ export class ChangeReader {
     }
   }
 
-  /** Emits a change, or buffers it if the table's key is deferrable. `isNew` is false if it was emitted before. */
+  /** Emits a row change, or buffers it until the commit. `isNew` is false for a change resent after a restart. */
   #pass(known: Known, change: RowChange, isNew: boolean): void {
     const { table, deferred } = known;
     const cause = isNew && change.before !== null && this.#hazardOf(known, change);
@@ -211,13 +211,13 @@ export class ChangeReader {
     const earlier = this.#relations.get(oid);
     if (earlier !== undefined) {
       if (isDeepStrictEqual(earlier.relation, relation)) return;
-      // The table was altered. Emit the rows that were held back because their deferrable keys
-      // might be duplicates: PostgreSQL allows ALTER TABLE only once those keys have been checked.
+      // Emit the rows that we buffered because a DEFERRABLE key allows temporary duplicates. The
+      // table was just altered, which PostgreSQL permits only after it has checked for duplicates.
       for (const change of earlier.deferred?.release() ?? [])
         if (this.#seen >= this.count) this.#write(earlier, change);
     }
     const names = columns.map(({ name }) => name);
-    // If a column was renamed after this WAL message, find its old name by its position.
+    // Maps a column's current name to its name in this WAL message, in case it was renamed since.
     const nameThen = (name: string): string | [] =>
       names.includes(name)
         ? name
@@ -239,8 +239,8 @@ export class ChangeReader {
   }
 
   /**
-   * Fills in the unchanged TOAST values that the WAL omits, from the old row. If consumers may not
-   * have the row yet, for example because its key changed, it queries the table for the rest.
+   * Fills in the large (TOAST) values that PostgreSQL omits from an update if they are unchanged.
+   * Takes them from the old row, or queries the table if consumers may never have received them.
    */
   async #complete({ table, layout, keyPlaces }: Known, change: RowChange): Promise<RowChange> {
     const { session, positions, inspector } = this.#deps;
@@ -254,8 +254,8 @@ export class ChangeReader {
     if (!mayBeUnknown || !after.includes(undefined) || keyPlaces.length === 0) return change;
     await this.#untilVisible();
     if (await fillLargeValues(session, layout, after)) return change;
-    // The row has since been deleted, so consumers will never get its TOAST values. Remember that,
-    // because the WAL may hold more updates of this row.
+    // The row has since been deleted, so we cannot fetch its large values, and sinks will not store
+    // it. Its later updates in the WAL therefore must not assume that sinks have the row.
     await inspector.expectUnknownRows(table);
     return { ...change, isGone: true };
   }

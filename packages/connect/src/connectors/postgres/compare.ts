@@ -22,7 +22,7 @@ interface Finding {
   readonly differing: readonly number[];
 }
 
-/** Reports how the table differs from the edits. Returns the columns that no edit has, which are not compared. */
+/** Reports how the table differs from the result of the edits. Returns the columns that no edit sets. */
 export async function compare(
   session: Session,
   table: Table,
@@ -84,7 +84,7 @@ const expectedSql = (columns: readonly Column[]): string =>
 const actualSql = (columns: readonly Column[]): string =>
   `ROW(${columns.map(({ name }) => `t.${quoted(name)}`).join()})::text`;
 
-/** SQL that folds the edits of each key into the expected row, and compares that with the table's row. */
+/** SQL that works out each key's expected row from its upserts and deletes, and compares it with the actual row. */
 function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
   const differing = columns.map(
     (column, at) => `CASE WHEN t.ctid IS NOT NULL AND e.fields ? '${column.attnum}' THEN

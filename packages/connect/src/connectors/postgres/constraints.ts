@@ -9,12 +9,12 @@ import { classified, tryEach } from './refusals.ts';
 import { quoted, stateOf } from './session.ts';
 import type { Session } from './session.ts';
 
-/** One statement tries this many keys, which keeps it well below the timeout. */
+/** The most rows to try one by one within a single SQL statement, so that it stays well below the timeout. */
 export const CHUNK_KEYS = 1_000;
 /** How many times refused rows are tried, because writing one row can resolve an earlier row's conflict. */
 const PASSES_MAX = 3;
 
-/** The edits of one key. */
+/** The upserts and deletes for one row, in order. */
 type Group = readonly Edit[];
 
 interface ForeignKey {
@@ -28,7 +28,10 @@ interface ForeignKey {
   readonly referenced: string;
 }
 
-/** Writes the groups of edits, and returns the refusals by group index. After any, the caller must roll back. */
+/**
+ * Writes groups of edits, where each group has the upserts and deletes of one row. Returns an error
+ * for each group that PostgreSQL rejects, by index. If there are any, the caller must roll back.
+ */
 export async function applyGroups(
   session: Session,
   table: Table,
@@ -43,7 +46,7 @@ export async function applyGroups(
   };
   const writeAll = (): Promise<unknown> =>
     attempt(session, () => upsertAll(session, table, groups.flat(), options));
-  // Try all groups at once first, which satisfies foreign keys and deferrable constraints.
+  // First write all rows together, because rows that refer to each other may fail one by one.
   let error = await writeAll();
   if (error !== undefined && vacate) {
     if ((await foreignKeysTo(session, table)).length > 0)
@@ -74,7 +77,7 @@ export async function applyGroups(
   return refused;
 }
 
-/** Returns the refusal of each group, or undefined if it is written. */
+/** Writes each row's edits separately. Returns, for each row, PostgreSQL's error or undefined for success. */
 async function writeEach(
   session: Session,
   table: Table,
@@ -100,9 +103,9 @@ async function writeEach(
 }
 
 /**
- * Builds statements that refuse to delete a parent row while it has child rows in the same table
- * with a cascading foreign key. A record in another partition may be about to give such a child a
- * new parent. Where the source database did cascade, the children have change events of their own.
+ * Guards a table with a cascading foreign key to itself, such as `employees.manager_id`. Builds
+ * statements that reject deleting a manager who still has employees: a record in another partition
+ * may be about to reassign them. If the source did delete them, they have their own delete events.
  */
 export async function cascadeChecks(
   session: Session,
@@ -147,8 +150,9 @@ export async function emptyTable(session: Session, table: Table): Promise<void> 
 }
 
 /**
- * Deletes the rows that are about to be edited, which frees their unique values. Returns each row's
- * edits preceded by an insert of the old row, so that unedited columns keep their values.
+ * Deletes the rows that are about to be edited, so that they can swap values in a unique column.
+ * Returns each row's edits with an insert of the old row in front, which restores its other
+ * columns.
  */
 async function takeOut(session: Session, table: Table, groups: readonly Group[]): Promise<Group[]> {
   const texts = table.columns.map(({ name }) => `t.${quoted(name)}::text`).join();
@@ -165,8 +169,9 @@ async function takeOut(session: Session, table: Table, groups: readonly Group[])
 }
 
 /**
- * Frees the unique values of rows that cannot be deleted because foreign keys refer to them. It
- * sets their unique columns to temporary values, which the pending edits then overwrite.
+ * Sets the rows' unique columns to temporary values, so that the edits that follow can swap values
+ * between rows. Used if foreign keys refer to the table, so its rows cannot be deleted and
+ * reinserted.
  */
 async function setPlaceholders(
   session: Session,
@@ -201,7 +206,7 @@ async function setPlaceholders(
   }
 }
 
-/** Runs `work` in a savepoint. After a refusal or an `expected` SQLSTATE, rolls back and returns the error. */
+/** Runs `work` in a savepoint. On bad data or an `expected` SQLSTATE, rolls back to it and returns the error. */
 async function attempt(
   session: Session,
   work: () => Promise<unknown>,

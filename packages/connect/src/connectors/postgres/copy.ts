@@ -15,7 +15,7 @@ const ESCAPES: Record<string, string> = { b: '\b', f: '\f', n: '\n', r: '\r', t:
 interface CopyOptions {
   readonly lsn?: bigint;
   readonly limit?: number;
-  /** If set, reads in key order after this key, or from the start if it is empty. That needs a transaction. */
+  /** If set, rows are read in key order, starting after this key (`[]`: from the start). Requires a transaction. */
   readonly after?: readonly string[] | undefined;
 }
 

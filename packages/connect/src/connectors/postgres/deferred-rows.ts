@@ -6,7 +6,7 @@
 import type { RowChange, Tuple } from './pgoutput.ts';
 
 const HELD_BYTES_MAX = 128 * 1024 * 1024;
-/** The approximate memory that a row takes besides its texts. */
+/** The estimated memory overhead of a buffered row, on top of its column values. */
 const ROW_BYTES = 400;
 
 export class DeferredRows {
@@ -20,7 +20,7 @@ export class DeferredRows {
     this.#keyPlaces = keyPlaces;
   }
 
-  /** Returns the changes that can be emitted now. Inserted rows, and rows with a new key, wait for `release`. */
+  /** Takes a change, and returns what can be emitted now. A row with a new key is buffered until `release`. */
   pass(change: RowChange): RowChange[] {
     const { op, before, after } = change;
     if (op === 't') return [...this.release(), change];

@@ -1,4 +1,4 @@
-/** The table of a sink's deferred records. It is created at the first conflict, so most targets never have it. */
+/** The table for records that violated a constraint and await a retry. It is created when first needed. */
 import { RefusedError } from '../../errors.ts';
 import type { StoredRecord } from '../../table-sink.ts';
 import { STATE, stateOf } from './session.ts';

@@ -11,21 +11,21 @@ export interface Edit {
   /** Whether the edit comes from a change event of a source database. */
   readonly isCaptured?: boolean;
   /**
-   * Identifies the source row (a hash of its key) and the change's LSN, if source and target have
-   * different key columns. With `mustOwn`, a deletion is refused unless that row wrote the target
-   * row.
+   * The source row behind this edit (a hash of its key), and the change's LSN. Set only if the
+   * source and target tables have different key columns. With `mustOwn`, a deletion is rejected
+   * unless the same source row was the last to write the target row.
    */
   readonly owner?: { readonly key: string; readonly lsn: bigint; readonly mustOwn: boolean };
   /** The value of each of the table's columns. With undefined, a column keeps its value or gets its default. */
   readonly texts: readonly (string | null | undefined)[];
 }
 
-/** A statement whose `sql` reads the `columns` of the `edits` from a CTE named `given`. */
+/** An SQL statement and its input rows. The SQL reads those rows from a CTE named `given`. */
 export interface Statement {
   readonly sql: string;
   readonly columns: readonly Column[];
   readonly edits: readonly Edit[];
-  /** If the statement finds a row, the edits are refused with this message. */
+  /** Set if the statement is a check: if it returns any row, a ConflictError with this message is thrown. */
   readonly conflict?: string;
 }
 
@@ -55,7 +55,7 @@ export async function identify(
   edits: readonly Edit[],
 ): Promise<number[]> {
   const key = keyColumns(table);
-  // The `WHERE false` branch of the UNION gives the values the collations of their columns.
+  // The UNION with an empty SELECT from the table makes the keys compare by the table's collations.
   const { ids } = await session.one<{ ids: number[] | null }>(
     `${givenSql(key)} SELECT json_agg(id ORDER BY n) AS ids
      FROM (SELECT n, rank() OVER (ORDER BY ${key.map((_, at) => `k${at}`).join()}) AS id FROM (
@@ -67,7 +67,7 @@ export async function identify(
   return ids ?? [];
 }
 
-/** Builds a statement on the edits' keys. `sqlOf` gets the condition that joins them (`given`) to the table (`t`). */
+/** Builds a statement for the table rows that have the edits' keys. `sqlOf` receives the WHERE condition. */
 export function byKeys(
   table: Table,
   edits: readonly Edit[],
@@ -85,7 +85,7 @@ export const queryByKeys = <Row extends object>(
 ): Promise<Row[]> => query(session, table, byKeys(table, edits, sqlOf));
 
 export interface UpsertOptions {
-  /** A row that is deleted and inserted again is updated instead, so other rows may refer to it throughout. */
+  /** Whether to turn a delete and reinsert of one key into an update, so that foreign keys to the row stay valid. */
   readonly replaceInPlace?: boolean;
   readonly beforeDeleting: (deletions: readonly Edit[]) => Statement[];
 }
@@ -100,7 +100,10 @@ export async function upsertAll(
   await run(session, table, upsertStatements(table, edits, ids, options));
 }
 
-/** One statement cannot change a row twice, so the edits of each key are merged. `ids` are from `identify`. */
+/**
+ * Builds the SQL that applies the edits. Edits with the same number in `ids` are for the same row.
+ * They are merged, because one statement cannot change a row twice.
+ */
 export function upsertStatements(
   table: Table,
   edits: readonly Edit[],

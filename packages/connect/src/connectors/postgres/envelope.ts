@@ -17,7 +17,7 @@ export interface Layout extends Omit<Table, 'columns'> {
   readonly columns: readonly (ValueType & { readonly name: string })[];
 }
 
-/** Appends the records for a change. */
+/** Converts a row change to records, and appends them to `into`. */
 export type Format = (
   change: Omit<RowChange, 'kind' | 'oid'>,
   origin: Origin,
@@ -27,7 +27,7 @@ export type Format = (
 export const topicOf = (pipeline: string, { schema, name }: Layout): string =>
   `${pipeline}.${schema}.${name}`.replace(/[^\w.-]/g, '_');
 
-/** Returns a table's formatter. `normalForms` normalizes the key columns for choosing the partition. */
+/** Returns a function that turns a table's row changes into records in Debezium's format. */
 export function envelopeFormat(
   pipeline: string,
   table: Layout,

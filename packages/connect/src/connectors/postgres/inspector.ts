@@ -28,7 +28,7 @@ interface InspectorDeps {
 
 interface Pending extends Alteration {
   readonly lsn: bigint;
-  /** The sampled rows that did not match the table at the first check. They are checked again at `lsn`. */
+  /** The sample rows whose values seemed changed by an ALTER TABLE. They are rechecked once we have read to `lsn`. */
   readonly differing?: readonly string[];
 }
 
@@ -62,7 +62,7 @@ export class Inspector {
       positions.update(LOG, { horizon: any.horizon });
   }
 
-  /** Stores hashes of a few rows per table, if missing or outdated. They show if an ALTER TABLE changes values. */
+  /** Stores the hashes of a few rows of each table, to detect later whether an ALTER TABLE has changed values. */
   async renewSamples(): Promise<void> {
     const { session, positions } = this.#deps;
     for (const table of this.#selection.tables) {
@@ -83,7 +83,11 @@ export class Inspector {
     }
   }
 
-  /** When the WAL first shows a column with a widened type, applies `onAlter` if sampled rows have changed. */
+  /**
+   * Called when the WAL announces a table's columns. If one was widened (say integer to bigint),
+   * checks on sample rows that its values stayed the same, and otherwise applies the `onAlter`
+   * setting.
+   */
   async described(table: Table, { columns }: Layout, xid: number): Promise<void> {
     const { session, positions } = this.#deps;
     const widened = this.pending.get(table)?.widened;
@@ -101,7 +105,7 @@ export class Inspector {
     return any !== undefined && ((xid - any.horizon) | 0) < 0;
   }
 
-  /** Handles a TRUNCATE in the WAL, so that the table's new data file is not blamed on an ALTER TABLE. */
+  /** Notes a TRUNCATE read from the WAL, which in the catalog could be mistaken for a rewrite by ALTER TABLE. */
   async truncated(table: Table, xid: number): Promise<void> {
     const { positions } = this.#deps;
     const [{ shape }, now] = [positions.get(table.sql), this.#shapes.get(table.oid)];
@@ -110,7 +114,11 @@ export class Inspector {
     await this.#compare(table);
   }
 
-  /** Checks that the table partition of a row in the WAL is still attached, and logs all replica identity columns. */
+  /**
+   * Checks the table partition that a change came from. Applies the `onAlter` setting if it has
+   * been detached or dropped, and warns if its replica identity lacks columns of the parent
+   * table's.
+   */
   async requirePartition(table: Table, root: Relation, partition: Relation): Promise<void> {
     const shape = this.#shapes.get(table.oid);
     if (shape === undefined) return;
@@ -126,13 +134,12 @@ export class Inspector {
     );
   }
 
-  /** Call this when the WAL has been read up to `lsn`. It judges the catalog changes that were seen before then. */
+  /** Acts on the schema changes that were waiting for us to read the WAL up to `lsn`. */
   async reached(lsn: bigint): Promise<void> {
     for (const [table, alteration] of this.pending) {
       if (lsn < alteration.lsn) continue;
-      // Wait for any running TRUNCATE to commit, by briefly locking the table. If we copied the
-      // table again now, the truncate event would be emitted after the copied rows despite its
-      // lower LSN.
+      // Briefly lock the table, to wait for any running TRUNCATE. Otherwise we might copy the table
+      // again now, and emit the older truncate event after the newer, copied rows.
       await this.#deps.session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE; COMMIT`);
       await this.inspect();
       if (this.pending.get(table) === alteration) await this.#decide(table, alteration, lsn);
@@ -174,7 +181,7 @@ export class Inspector {
     return parseLsn(lsn);
   }
 
-  /** Reacts to DDL that changed rows: ignores it, copies the table again, or throws, mainly by `onAlter`. */
+  /** Handles DDL after which the topic no longer matches the table: warns, schedules a new copy, or throws. */
   react(table: Table, { cause, effect }: Alteration, lsn?: bigint): void {
     const { positions, logger } = this.#deps;
     const { onAlter, copy } = this.#selection;
@@ -219,7 +226,11 @@ export class Inspector {
     else this.pending.set(table, { ...alteration, lsn });
   }
 
-  /** Notes that updates up to the WAL's current end may be for rows that the topic's consumers never received. */
+  /**
+   * Notes that consumers may lack some rows of this table. Up to the WAL's current end, update
+   * events then include unchanged large (TOAST) values too, so that a sink can insert the whole
+   * row.
+   */
   async expectUnknownRows({ sql }: Table): Promise<void> {
     const { session, positions } = this.#deps;
     const { lsn } = await session.one<{ lsn: string }>('SELECT pg_current_wal_insert_lsn() AS lsn');

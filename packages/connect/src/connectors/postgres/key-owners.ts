@@ -29,10 +29,10 @@ const COLUMNS =
 const HASH_LENGTH = 22;
 
 const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
-/** Records which source row (`owner`) last wrote a target key. `spelling` has the key's texts as a JSON array. */
+/** A row of the `…_owners` table. It says which source row (`owner`) last wrote the target row with this `key`. */
 type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
-/** Returns a change's hashed record key and its LSN, if the target is keyed by other columns than the record. */
+/** Identifies the source row that made a change. Only needed if source and target have different key columns. */
 export function ownerOf({ key }: Table, change: Change): Edit['owner'] {
   const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
@@ -60,7 +60,7 @@ export class KeyOwners {
     this.#scope = [scope.pipeline, scope.topicId];
   }
 
-  /** Creates the `…_owners` table if the changes need it. Call it first in the transaction that writes them. */
+  /** Creates, if needed, the table that tracks which source row wrote each target row. Call it before writing. */
   async prepare(session: Session, table: Table, changes: readonly Change[]): Promise<void> {
     if (!changes.some((change) => ownerOf(table, change))) return;
     const look = (): Promise<{ role: string; isUsable: boolean | null }> =>
@@ -87,9 +87,9 @@ export class KeyOwners {
   }
 
   /**
-   * Filters the edits if we have no access to the `…_owners` table. We then cannot tell whether a
-   * target row now belongs to another source row, so deleting is unsafe: a delete event is refused,
-   * and an update that changes the key leaves the old row in place.
+   * Returns the edits unchanged, unless we lack access to the table that tracks which source row
+   * wrote each target row. Without it, we might delete a row that another source row has taken
+   * over. So a delete event is then refused, and an update of the key leaves the old row in place.
    */
   feasible(edits: Edit[]): Edit[] {
     const advice = this.#advice;
@@ -103,9 +103,8 @@ export class KeyOwners {
   }
 
   /**
-   * Drops outdated edits: those whose target row has since been written by a different source row.
-   * Call it in the transaction that writes the edits. Errors go into `refused`, if given, or are
-   * thrown.
+   * Drops the edits whose target row has since been written by a different source row. Call it in
+   * the transaction that writes the edits. Rejections are collected in `refused`, or else thrown.
    */
   async admit(
     session: Session,
@@ -145,8 +144,8 @@ export class KeyOwners {
       if (isForeign && (isDeletion || BigInt(entry.lsn) < BigInt(last.lsn))) return [];
       if (isDeletion) owners.delete(id);
       else owners.set(id, entry);
-      // A different source row now has this target key, so identity columns may change. UPDATE
-      // cannot set those, so delete the row and insert it again.
+      // Another source row takes over this target row, and brings its own value for a GENERATED
+      // ALWAYS AS IDENTITY column. UPDATE cannot set such a column, so delete and reinsert the row.
       const replaces = isForeign && table.columns.some(({ isFixed }, at) => isFixed && texts[at]);
       return replaces ? [{ ...edit, isDeletion: true }, edit] : [edit];
     };

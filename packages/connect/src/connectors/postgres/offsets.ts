@@ -1,6 +1,6 @@
 /**
- * A sink's offsets, in a table of the target. Each partition has a row that names its writer. Every transaction begins by
- * moving the offset in that row, which only works for that writer, and only from the offset that it knows.
+ * Stores a sink's offsets in the target database. Each partition's row has its next offset and its
+ * writer's id. Every transaction checks both before it writes, which fences a replaced worker.
  */
 import { createHash, randomUUID } from 'node:crypto';
 import type { SinkPartition } from '../../connector.ts';
@@ -16,7 +16,7 @@ const COLUMNS =
 export interface Claim {
   /** The next offset that the target needs. */
   readonly offset: number;
-  /** Commits `work` and the offset together. */
+  /** Runs `work` and stores `nextOffset`, in one database transaction. */
   advance(session: Session, nextOffset: number, work: () => Promise<void>): Promise<void>;
   /** Runs `work` while no other partition of the topic writes, and commits if it returns true. */
   exclusively(session: Session, work: () => Promise<boolean>): Promise<boolean>;

@@ -1,4 +1,4 @@
-/** Events that an application writes in its own transaction: as rows with Debezium's outbox columns, or as log messages. */
+/** Turns outbox events into records. Applications write them to an outbox table, or with `pg_logical_emit_message`. */
 import type { SourceRecord } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { decode, encode, isObject } from '../../values.ts';

@@ -32,7 +32,7 @@ export async function requirePublishable(
     );
 }
 
-/** Warns of partitions without the table's replica identity, which is not inherited. Unlogged columns come as NULL. */
+/** Returns a warning if table partitions lack their parent's REPLICA IDENTITY, which they do not inherit. */
 export async function identityWarning(
   session: Session,
   { oid, sql, key }: Table,

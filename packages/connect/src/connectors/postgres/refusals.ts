@@ -15,8 +15,8 @@ const RECORD_AT_FAULT = /^(2[123]|5400[01]|P0001|42601)/;
 const CONFLICT = /^23(001|503|505|P01)/;
 
 /**
- * PL/pgSQL that runs each group of statements and collects the errors. A DO block has no parameters
- * or result, so its input and output are passed in the setting `relevo.groups`.
+ * PL/pgSQL that runs each row's statements in a subtransaction, and collects the errors. A DO block
+ * has no parameters or result, so both are passed through the custom setting `relevo.groups`.
  */
 const LOOP = `DO $$
   DECLARE steps jsonb; step jsonb; matches bigint; outcomes json[] := '{}';
@@ -46,7 +46,7 @@ const refusalOf = (state: string, message: string): RefusedError =>
 export const classified = (error: unknown): unknown =>
   RECORD_AT_FAULT.test(stateOf(error)) ? refusalOf(stateOf(error), messageOf(error)) : error;
 
-/** Runs each group of statements wholly or not at all, and returns its refusal, if any. Call it inside a transaction. */
+/** Runs each list of statements atomically, and returns an error or undefined for each. Requires a transaction. */
 export async function tryEach(
   session: Session,
   table: Table,

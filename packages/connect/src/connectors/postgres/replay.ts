@@ -1,4 +1,4 @@
-/** Replays a source's topic as the edits of one table since its last truncation. */
+/** Reads a table's change events back from the topic as upserts and deletes, so that they can be verified. */
 import { rowOf } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { bufferOf, decode, isObject } from '../../values.ts';

@@ -17,7 +17,7 @@ import type { Session } from './session.ts';
 const ROWS_MAX = 16;
 const HASH_LENGTH = 11;
 
-/** Returns a function that updates the table's sampled row hashes with a change, and adds rows while there is room. */
+/** Returns a function to call with each row change. It keeps the stored hashes of a few sample rows up to date. */
 export function sampler(
   layout: Layout,
   positions: Positions,
@@ -53,9 +53,9 @@ export async function takeSample(session: Session, name: string): Promise<RowSam
 }
 
 /**
- * Returns "key,hash" for each sampled row that is gone or has changed in the table. `writtenBy`
- * limits that to the rows of one transaction. Returns undefined if the table has rows, but no
- * usable sample.
+ * Compares the stored hashes of sample rows with the table, and returns "key,hash" for each row
+ * that has changed or is gone. With `writtenBy`, only rows written by that transaction are checked.
+ * Returns undefined if there are rows to check, but no usable hashes.
  */
 export async function differingRows(
   session: Session,

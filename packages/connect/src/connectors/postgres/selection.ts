@@ -4,13 +4,13 @@ import type { Format, Layout } from './envelope.ts';
 /** The tables that a PostgreSQL source captures, and its settings for them. */
 export interface Selection {
   readonly tables: readonly Table[];
-  /** The tables that were named with ONLY, which leaves their children out. */
+  /** The tables configured as `ONLY name`. Tables that inherit from them need not be captured. */
   readonly childless: readonly Table[];
   readonly outbox: Table | undefined;
   readonly outboxPrefix: string | undefined;
   readonly copy: boolean;
   readonly encodesKeys: boolean;
   readonly onAlter: 'stop' | 'copy' | 'ignore';
-  /** Returns the formatter of a table's records. `layout` has the columns at the time of a change. */
+  /** Returns a function that turns the table's changes into records. `layout` overrides its current columns. */
   readonly formatOf: (table: Table, layout?: Layout) => Format;
 }

@@ -81,7 +81,7 @@ export class Session {
     return row;
   }
 
-  /** The CopyData messages of a command. `decode` must not keep its bytes, because the driver reuses them. */
+  /** Runs a COPY or replication command, and yields its messages. The buffer passed to `decode` is reused. */
   async *stream<Item>(command: string, decode: (bytes: Buffer) => Item): AsyncIterable<Item[]> {
     await this.query('SET statement_timeout = 0');
     const { connection } = this.#client;

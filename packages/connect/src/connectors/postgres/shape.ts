@@ -13,13 +13,13 @@ const SAMPLE_ROWS = 10_000;
 export interface Shape {
   /** The snapshot's xmin: all transactions with a lower id had ended when the catalog was read. */
   readonly horizon: number;
-  /** A signature of the key's columns, with all that affects the bytes and the equality of keys. */
+  /** The key columns' names, types, order and collations as one string, to detect a change of the table's key. */
   readonly key: string | null;
   /** Like `key`, but without the columns' types. It is missing in data stored by older releases. */
   readonly untypedKey?: string | null;
   /** The number of columns, including dropped and generated ones. */
   readonly columnCount: number;
-  /** The table's columns. A dropped column stays in the list, because targets still have its values. */
+  /** The table's columns, including dropped ones, because the sinks' tables may still have those. */
   readonly columns: readonly {
     readonly name: string;
     readonly attnum: number;
@@ -33,7 +33,7 @@ export interface Shape {
   readonly leaves: readonly Leaf[];
 }
 
-/** A partition with rows of its own, or a table without partitions. */
+/** A table that physically stores rows: a leaf partition, or an unpartitioned table. */
 interface Leaf {
   readonly oid: number;
   readonly name: string;
@@ -49,9 +49,9 @@ interface Leaf {
 export interface Alteration {
   readonly cause: string;
   /**
-   * What the DDL means for the topic's consumers. `wrong`: new changes no longer fit the rows that
-   * they have. `extra`: they have rows that are gone. `missing`: they lack rows or fields. `none`:
-   * nothing. `extra` and `missing` may turn out to be a TRUNCATE that is still unread in the WAL.
+   * How the DDL affects a copy of the table that is built from the topic. `wrong`: the copy's keys
+   * or values are invalid. `extra`: it has rows that are gone. `missing`: it lacks rows or columns.
+   * The last two can be false alarms, caused by a TRUNCATE that we have yet to read from the WAL.
    */
   readonly effect: 'wrong' | 'extra' | 'missing' | 'none';
   /** A column whose type was widened, as from integer to bigint. Its values must still be checked for changes. */
@@ -66,7 +66,10 @@ const WIDENINGS = [
   /^numeric\(\d+,(\d+)\) to numeric\(\d+,\1\)$/,
 ];
 
-/** The query for the tables' shapes. It takes no table locks and no parameters, so it also runs in a snapshot. */
+/**
+ * SQL that reads the tables' columns, keys and partitions from the catalog. It has no parameters,
+ * because it also runs on a replication connection, which does not support them.
+ */
 const shapesSql = (oids: readonly number[]): string => `
   WITH RECURSIVE tree(root, member, attached) AS (
     SELECT oid, oid, '{}'::text[] FROM pg_class WHERE oid = ANY ('{${oids.join()}}')
@@ -149,8 +152,8 @@ export async function alterationOf(
   for (const leaf of refiled) {
     const isPartition = leaf.oid !== table.oid;
     if (!isPartition && changed === undefined) continue;
-    // If a row still has an old xmin, the new data file is from a harmless VACUUM FULL or CLUSTER.
-    // After ALTER TABLE or TRUNCATE, all rows would have a new xmin.
+    // The table has a new data file. If a row still has an old transaction id (xmin), the cause was
+    // a harmless VACUUM FULL or CLUSTER. ALTER TABLE or TRUNCATE would leave only new ids.
     if (await hasRow(leaf, `${horizonAge} BETWEEN 0 AND age(xmin) - 1`, SAMPLE_ROWS)) continue;
     const isFilled = changed !== undefined && (await hasRow(leaf, 'true'));
     if (isFilled && (altered.length > 0 || now.key === null)) return rewriteOf(changed);
@@ -159,8 +162,8 @@ export async function alterationOf(
         effect: 'wrong',
         cause: `${rewriteOf(changed).cause}, which hides whether a partition was truncated`,
       };
-    // Checking sample rows cannot prove that ALTER … USING left all values alone. So if the widened
-    // column is not in the key, report `missing`, which makes the source copy the table again.
+    // A column got a wider type, and a USING clause may have changed its values too. Unless it is a
+    // key column, report the effect `missing`, which makes the source copy the table again.
     if (changed && altered.length === 0 && now.key !== null)
       widening = {
         ...rewriteOf(changed),
@@ -188,8 +191,8 @@ export async function alterationOf(
       cause: `the column "${filled.name}" was renamed, or added with values`,
     };
   for (const leaf of now.leaves.filter(({ oid }) => !leavesThen.has(oid))) {
-    // Rows that a new partition held before it was attached have no insert events. If one
-    // transaction both created and attached it, only that transaction can have written such rows.
+    // Look for rows that a new table partition had before it was attached, as we got no events for
+    // them. If one transaction created and attached it, only that transaction's rows can be such.
     const isInPlace = leaf.attachedBy.every((xid) => xid === leaf.createdBy);
     if (await hasRow(leaf, isInPlace ? `xmin = '${leaf.createdBy}'` : 'true'))
       return {

@@ -185,7 +185,7 @@ class PostgresSink implements TableSink {
     };
   }
 
-  /** Gives rows with equal target keys the same id. If a row changes its key, the old and new key share one id. */
+  /** Returns an id for each change. Changes to the same table row get the same id, even if its key was updated. */
   async #identify(session: Session, rows: readonly Row[]): Promise<unknown[]> {
     const described = await this.#describe(session);
     const table = { ...described, columns: keyColumns(described) };

@@ -48,8 +48,8 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
     new FatalError(
       `the slot ${name} ${why}, so changes after ${lsn} may be lost. ${BEGIN_ANEW}${more}`,
     );
-  // After a database restore, new LSNs can be lower than those already in the topics. Sinks compare
-  // LSNs to decide which records a truncate event removes, so the old records must go.
+  // Advise deleting the topics after a database restore. New LSNs can then be lower than those in
+  // the topics, which would mislead sinks, because they order changes and truncations by LSN.
   const ifRestored =
     '. If the database was restored or replaced, first delete the topics and empty their targets';
   if (!slot?.confirmed) throw lost('is gone', ifRestored);

@@ -69,7 +69,7 @@ const SETTINGS = z
 
 const ONLY = /^only\s+/i;
 
-/** How long PostgreSQL may take to notice that a worker has gone. */
+/** How long to wait before trying again to drop a replication slot that a stopped worker still seems to hold. */
 const RELEASE_MS = 2_000;
 
 export function create(

@@ -39,7 +39,7 @@ function scalarWriter(typeName: string): ToJson {
   }
 }
 
-/** The text that PostgreSQL reads as this value. Throws a RefusedError. */
+/** Converts a JSON value to PostgreSQL's text format for this column. Throws a RefusedError if it cannot. */
 export function inputOf(value: unknown, column: Column): string | null {
   if (value === null) return null;
   if (!column.isArray) return scalarInput(value, column);
