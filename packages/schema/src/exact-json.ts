@@ -1,7 +1,7 @@
 /** JSON whose numbers keep all their digits, and whose errors have a line and a column. */
 import { DEPTH_MAX } from './limits.ts';
 
-/** A number above `Number.MAX_SAFE_INTEGER` in size, or with more digits than a double gives back. */
+/** Holds the text of a JSON number that a JavaScript number might round, such as 9007199254740993. */
 export class ExactNumber {
   readonly text: string;
 
@@ -130,7 +130,7 @@ class Parser {
     return `line ${line}, column ${at - start + 1}`;
   }
 
-  /** Parses one value. `sought` is the path to locate, and is passed only while the value lies on it. */
+  /** Parses one JSON value. `sought` is the path of a value whose position in the text the caller wants to find. */
   #value(depth: number, sought: readonly string[] | undefined): Json {
     const first = this.#peek();
     if (sought !== undefined) this.foundAt = this.#at;

@@ -16,7 +16,7 @@ import type { Payload, Schema, SchemaType } from './schema.ts';
 export const SCHEMA_ID_HEADERS = { key: '__key_schema_id', value: '__value_schema_id' } as const;
 export type RecordPart = keyof typeof SCHEMA_ID_HEADERS;
 
-/** An id, or a GUID. */
+/** Identifies a schema in the registry, by its numeric id or by its GUID. */
 export type SchemaId = number | string;
 
 const ID_BYTES = 5;

@@ -92,7 +92,7 @@ export class WriterSchemas {
   }
 }
 
-/** Removes the schema id header of a key or value, which is wrong once that has been converted. */
+/** Removes the header `__key_schema_id` or `__value_schema_id`, for a key or value that was re-encoded. */
 export const withoutIdHeader = <Header extends readonly [string, unknown]>(
   headers: readonly Header[],
   part: RecordPart,
@@ -109,7 +109,7 @@ export function parseSchemaChoice(text: string): SubjectQuery & { readonly messa
   };
 }
 
-/** Takes JSON, or a string without its quotes. Returns the schema id and the payload. Throws a `PayloadError`. */
+/** Encodes JSON text or a plain string with a schema, and prepends the schema id. Throws a `PayloadError`. */
 export type Encode = (data: Uint8Array | string) => Uint8Array;
 
 /** Returns an encoder for the schema that `choice` names as `SUBJECT@VERSION#MESSAGE`. */

@@ -1,9 +1,10 @@
 /**
- * The canonical form, in which equal keys have equal bytes. JSON has no spaces, and its properties are in the order of the
- * registered schema, followed by the others by name. The maps of Avro and Protobuf are sorted by key, with array indexes first.
+ * Encodes record keys canonically, so that equal keys have equal bytes. JSON gets no spaces, and
+ * lists the properties in the schema's order, then undeclared ones by name. Avro and Protobuf maps
+ * are sorted by key, with integer keys first as in JavaScript objects.
  *
- * The metadata of a key's schema says whether keys have this form. A key names its schema, so the form never changes under
- * existing keys, and every mirror, backup and import carries it along.
+ * A flag in the key schema's registry metadata turns this on. So the flag never changes for
+ * existing keys, and mirrors, backups and imports copy it along with the schema.
  */
 import {
   ExactNumber,
@@ -30,7 +31,7 @@ export const CANONICAL_KEYS: string = JSON.stringify({ properties: { [PROPERTY]:
 export const hasCanonicalKeys = (metadata = ''): boolean =>
   metadata.includes(PROPERTY) && JSON.parse(metadata).properties?.[PROPERTY] === 'canonical';
 
-/** Like `schema.fromJson`, but the result is canonical. */
+/** Encodes a record key from JSON text. It orders properties and map entries, so that equal keys get equal bytes. */
 export function keyFromJson(schema: Schema, json: string, message?: string): Payload {
   const payload = schema.fromJson(json, message);
   if (schema.canonicalKey) return schema.canonicalKey(payload);
@@ -38,7 +39,7 @@ export function keyFromJson(schema: Schema, json: string, message?: string): Pay
   return schema.fromJson(exactJsonText(value, { sorted: true }), message);
 }
 
-/** Copies a valid value of Avro or Protobuf, with sorted maps. */
+/** Deep-copies an Avro or Protobuf value, and sorts the entries of each map by key. */
 export function withSortedMaps<Value>(value: Value): Value {
   if (Array.isArray(value)) return value.map(withSortedMaps) as Value;
   if (!isRecord(value)) return value;
@@ -47,7 +48,7 @@ export function withSortedMaps<Value>(value: Value): Value {
   return Object.setPrototypeOf(copy, Object.getPrototypeOf(value));
 }
 
-/** Returns a function that makes the keys of a registered JSON Schema canonical. */
+/** Returns a function that rewrites a JSON record key without spaces, with its properties in the schema's order. */
 export function jsonKeyWriter(source: SchemaSource): (payload: Payload) => Payload {
   // Skip compiling regexes: we only need the schema for the order of its properties.
   const { root } = compile(source, { compilePattern: () => () => true });

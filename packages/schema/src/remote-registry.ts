@@ -39,7 +39,7 @@ export interface RemoteRegistry {
   readonly subjects: ReadonlyMap<string, RemoteSettings>;
   /** All versions, each after the earlier ones of its subject and after those that it refers to, if they exist. */
   readonly versions: readonly RemoteVersion[];
-  /** The features that the remote registry uses and Relevo lacks. The other fields leave them out. */
+  /** Descriptions of what the remote registry uses but Relevo does not support, such as encryption keys. */
   readonly unsupported: readonly string[];
 }
 
@@ -126,7 +126,7 @@ async function indexOf(get: Get, filter: string): Promise<Index | undefined> {
   throw new RemoteRegistryError(`the list of schemas has more than ${PAGES_MAX} pages`);
 }
 
-/** Lists all subjects until a page adds none. Some registries cut the list short, and others ignore `offset`. */
+/** Fetches subject names page by page. It stops at a page with no new name, as some registries ignore `offset`. */
 async function subjectNames(get: Get): Promise<string[]> {
   const names = new Set<string>();
   for (let page = 0; page < PAGES_MAX; page++) {

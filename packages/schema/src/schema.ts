@@ -9,7 +9,7 @@ export interface SchemaSource {
   readonly text: string;
   /** The schemas that this one refers to, directly or not. Each comes after those that it needs. */
   readonly imports: readonly { readonly name: string; readonly text: string }[];
-  /** If the registry has marked the schema as unchecked, this is the reason; see `unchecked.ts`. */
+  /** Why Relevo's parser rejects this schema, if it was imported from another registry despite that. */
   readonly unchecked?: string;
 }
 
@@ -23,7 +23,7 @@ export interface Payload {
   readonly bytes: Uint8Array;
   /** Protobuf's message indexes, such as `[0]` for the first message of the file. The other formats have none. */
   readonly message: readonly number[];
-  /** All bytes after the schema id. Used if `message` is not in the schema, as KafkaJS writes no message indexes. */
+  /** All bytes after the schema id, in case the producer was KafkaJS, which writes no Protobuf message indexes. */
   readonly unindexed?: Uint8Array;
 }
 
@@ -38,7 +38,7 @@ export interface Finding {
 export const findingText = ({ path, message }: Finding): string =>
   path === '' ? message : `${path}: ${message}`;
 
-/** A parsed schema. The work of every method is bounded (`limits.ts`). Arguments have the same `type`. */
+/** A parsed Avro, Protobuf or JSON schema. A `writer` schema passed to its methods must have the same format. */
 export interface Schema {
   readonly type: SchemaType;
   /** Set if the schema was imported although Relevo's parser refuses it. Use `comparable` for compatibility checks. */
@@ -51,11 +51,11 @@ export interface Schema {
   serialized?(): string;
   /** Returns the canonical text with the referenced types inlined. Only Avro has this method. */
   resolved?(normalize?: boolean): string;
-  /** The full name of the record or message, or the `title`. The record name strategies use it. */
+  /** The full name of the Avro record or Protobuf message, or JSON Schema's `title`, for subject name strategies. */
   recordName(message: readonly number[]): string | undefined;
-  /** Why this schema cannot read all that `writer` can write. Empty: it can. */
+  /** Lists the reasons why this schema cannot read all data written with `writer`. Empty if it can. */
   incompatibilities(writer: Schema): Finding[];
-  /** Where this schema reads the data of `writer` without an error, but with another meaning. */
+  /** Lists the fields where this schema would silently misread data written with `writer`, as by rounding it. */
   warnings(writer: Schema): Finding[];
   /** The first reason why the payload is invalid. Never throws. */
   check(payload: Payload): Finding | undefined;
@@ -73,7 +73,7 @@ export interface Schema {
   canonicalKey?(payload: Payload): Payload;
 }
 
-/** Returns the schema to use in compatibility checks, or a message if it was imported and cannot be parsed. */
+/** Returns the schema to use in a compatibility check, or an error text if Relevo cannot parse the schema. */
 export function comparable(schema: Schema): Schema | string {
   const { unchecked } = schema;
   if (unchecked === undefined) return schema;

@@ -1,7 +1,7 @@
 /** The client's interface to a schema: its TypeScript types, the text to register, and how to encode and decode. */
 import type { Finding, Payload, SchemaSource, SchemaType } from './schema.ts';
 
-/** A schema with all that must be registered before it. */
+/** A schema's text, and the schemas that it references, which must be registered first. */
 export interface SchemaDefinition {
   readonly text: string;
   readonly references: readonly {
@@ -15,18 +15,18 @@ export interface SchemaDefinition {
 /** Says where a value to be produced comes from, so that schema transforms are not applied to it twice. */
 export interface Forwarding {
   /**
-   * Where the value comes from. `read`: it was parsed from `source`. `derived`: a handler made it
-   * from such a value. `input`, `output`: the user has declared it to be the schema's input or
-   * output.
+   * Where the value to produce comes from. `read`: it was consumed from a topic. `derived`: the
+   * user's code computed it from a consumed value. `input` or `output`: the user has declared that
+   * the schema's transforms are still to be applied, or were already applied.
    */
   readonly kind: 'read' | 'derived' | 'input' | 'output';
   /** The original JSON of the consumed record, if its schema's transforms or defaults changed it. */
   readonly source?: unknown;
-  /** Whether the handler sets this field to a constant, rather than copying it from its input. This may be slow. */
+  /** Whether the user's code set the field at `path` to a constant instead of copying consumed data. May be slow. */
   readonly isConstant?: (path: readonly (string | number)[]) => boolean;
 }
 
-/** A field that a transform changes within its type, as from cents to euros, and so might transform twice. */
+/** A field whose value a schema's transform changes but whose type it keeps, as from 500 (cents) to 5 (euros). */
 export interface Conversion {
   readonly path: string;
   readonly output: unknown;
@@ -35,7 +35,7 @@ export interface Conversion {
 export interface TypedSchema<In, Out = In> {
   readonly schemaType: SchemaType;
   readonly definition: SchemaDefinition;
-  /** The full name of the record or message, or the `title`. */
+  /** The full name of the Avro record or Protobuf message, or the JSON Schema's `title`. */
   readonly recordName: string | undefined;
   /** Throws a `PayloadError` if the value does not fit. */
   readonly encode: (value: In) => Payload;
@@ -45,12 +45,12 @@ export interface TypedSchema<In, Out = In> {
   readonly inputOf?: (value: unknown, from: Forwarding) => unknown;
   /** Finds a field whose value the schema transforms without changing its type, as from cents to euros. */
   readonly conversionOf?: (value: unknown, payload?: Payload) => Conversion | undefined;
-  /** Whether values of Avro or Protobuf can contain a map, whose order changes the bytes. */
+  /** Whether the Avro or Protobuf schema has a map. Equal maps can encode differently, depending on entry order. */
   readonly hasMaps?: boolean;
   /**
-   * Returns a function that decodes payloads of the schema `writer`, or throws a `PayloadError`. A
-   * Protobuf `writer` holds serialized descriptors. For JSON without a schema id, `writer` is
-   * undefined, and `onDropped` is called for the first unknown property that is stripped.
+   * Returns a decoder for payloads written with the schema `writer`. The decoder may throw a
+   * `PayloadError`. For Protobuf, `writer` holds serialized descriptors. For JSON without a schema
+   * id, `writer` is undefined, and `onDropped` reports the first unknown property that is stripped.
    */
   readonly reader: (
     writer: SchemaSource | undefined,

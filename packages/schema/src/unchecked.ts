@@ -1,7 +1,7 @@
 /**
- * Schemas that another registry has accepted, and that the parsers here refuse. Their records are
- * read as far as that is certain to be right: Protobuf's custom options do not change the encoding,
- * and JSON needs no schema to be read.
+ * Handles schemas that were imported from another registry although our parsers reject them. Their
+ * records are still decoded where that is safe: JSON needs no schema, and a Protobuf schema works
+ * without its invalid custom options.
  */
 import { exactJsonText, isJsonObject, parseExactJson } from './exact-json.ts';
 import type { Json } from './exact-json.ts';

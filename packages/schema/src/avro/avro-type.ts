@@ -83,7 +83,7 @@ export class AvroType {
     return this.branches[this.indexes.get(name) ?? this.branches.length];
   }
 
-  /** The name of the JavaScript type that values have in this form, such as `string`, `Date` or `object`. */
+  /** Names the JavaScript type of a decoded value. A `long` gives "bigint", or "number" if `form` is 'json'. */
   shape(form: Form): string {
     const typed = form === 'typed';
     if (this.logical) return typed && this.logical.name === 'timestamp-millis' ? 'Date' : 'string';
@@ -107,12 +107,13 @@ export class AvroType {
     }
   }
 
-  /** Whether a union is ambiguous, so that its values other than null have the form `{ NAME: value }`. */
+  /** Whether this union's values must name their branch, as in `{ "int": 1 }`, because two branches look alike. */
   wraps(form: Form): boolean {
     const groups = this.#groups(form);
     if (groups.size < this.branches.length) return true;
-    // In JSON, NaN is a string, so a union with a string branch writes `{ "double": "NaN" }`. That
-    // looks like a record or map, so a union that also has one of those is ambiguous.
+    // JSON has no NaN, so we write "NaN". If the union also has a string branch, we must write `{
+    // "double": "NaN" }` instead. That could be mistaken for a record or map branch, so in a union
+    // with all three kinds of branch, every non-null value must name its branch.
     return (
       form === 'json' &&
       groups.has('object') &&

@@ -12,7 +12,7 @@ const ENUM_KEYS = [...TYPE_KEYS, 'default'];
 const FIELD_KEYS = 'name type doc default order aliases'.split(' ');
 const KEYWORDS = new Set([...PRIMITIVES, 'record', 'enum', 'fixed', 'array', 'map', 'union']);
 
-/** Writes a schema's text. Types `defined` elsewhere appear by name. `sorted` sorts aliases and custom attributes. */
+/** Serializes a schema as JSON text. A type for which `defined` returns true appears only by its name. */
 export function canonicalText(
   root: AvroType,
   defined: (name: string) => boolean,

@@ -1,4 +1,4 @@
-/** Builds the values of a reader's schema from a payload of a writer's. */
+/** Decodes an Avro payload, and converts its values from the writer's schema to the reader's schema. */
 import { ExactNumber, setOwn } from '../exact-json.ts';
 import { guidOf } from '../framing.ts';
 import { PayloadError } from '../schema.ts';
@@ -190,7 +190,7 @@ export class Decoder extends Scanner {
     if (!Number.isFinite(value)) return String(value);
     if (Object.is(value, -0)) return new ExactNumber('-0.0');
     this.spend(10);
-    // People expect 0.1 for the float that is nearest to it, not 0.10000000149011612.
+    // Use the fewest digits that give the same float: 0.1 rather than 0.10000000149011612.
     for (let digits = 6; reader.kind === 'float' && digits <= 9; digits++) {
       this.spend(25);
       const short = Number(value.toPrecision(digits));

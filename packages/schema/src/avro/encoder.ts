@@ -16,10 +16,9 @@ import { TOO_MANY_VALUES, valuesMax } from './scanner.ts';
 import { Walk } from './walk.ts';
 
 /**
- * How the value to encode is represented. `default`: as a field's default in a schema, without
- * logical types or union wrappers. `lax-default`: the same, but like Java it accepts any string for
- * an enum, bytes or a fixed. `written-default`: a default that goes into a payload, and is checked
- * as strictly as one.
+ * The representation of the value to encode. The last three use the JSON notation of a field's
+ * `default` in an Avro schema. With `lax-default`, any string is a valid enum, bytes or fixed, as
+ * in Java. With `written-default`, a decimal must also fit its precision.
  */
 type InputForm = Form | 'default' | 'lax-default' | 'written-default';
 
@@ -105,7 +104,7 @@ export class Encoder extends Walk {
 
   #keysOf(value: object): string[] {
     const keys = Object.keys(value);
-    // Large objects cost more, because V8 sorts their keys at each listing.
+    // Large objects use up more of the work limit, because V8 is slow to list their keys.
     this.spend(keys.length * (keys.length > 100 ? 20 : 2));
     return keys;
   }

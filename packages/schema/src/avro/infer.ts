@@ -1,6 +1,7 @@
 /**
- * The static type of the values of a literal schema. It follows `AvroType.shape`. Throughout, `S` is a schema,
- * `NS` the namespace around it, and `D` the union of all named types. With `Input`, fields with a default are optional.
+ * Infers the TypeScript type of the values of the Avro schema literal `S`. `NS` is the enclosing
+ * Avro namespace, and `D` is the union of all named Avro types that `S` may refer to. If `Input` is
+ * true, fields with a default are optional.
  */
 export type Infer<S, D, Input, NS extends string = ''> = S extends readonly (infer B)[]
   ? Union<Resolve<B, NS, D>, D, Input>
@@ -29,7 +30,7 @@ export interface Primitives {
   string: string;
 }
 
-/** An Avro type as `{ type: … }`, with its name as a union branch and the namespace that nested types inherit. */
+/** An Avro type whose name has been looked up: its full name, its namespace and its definition. */
 export interface Resolved<Name extends string = string, NS extends string = string, S = unknown> {
   name: Name;
   namespace: NS;
@@ -126,7 +127,7 @@ type NameOf<F> = F extends { name: infer Name extends string } ? Name : never;
 type Properties<F, Optional> = { [Each in Exclude<F, Optional> as NameOf<Each>]: Each } & {
   [Each in Extract<F, Optional> as NameOf<Each>]?: Each;
 };
-/** The intersection makes editors show the properties in place of this alias. */
+/** The TypeScript type of an Avro record. The final `& {}` makes editor tooltips list its properties. */
 type Fields<P, D, Input, NS extends string> = {
   [Name in keyof P]: Infer<TypeOf<P[Name]>, D, Input, NS>;
 } & {};

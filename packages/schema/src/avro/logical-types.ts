@@ -1,4 +1,4 @@
-/** Logical types, and their values as text. Nothing here rounds. */
+/** Parses Avro's logical types, such as decimals and timestamps, and converts their values to and from text. */
 import { Buffer } from 'node:buffer';
 import { ExactNumber, decimalOf } from '../exact-json.ts';
 import type { JsonObject } from '../exact-json.ts';
@@ -96,7 +96,7 @@ export function bytesOfInteger(value: bigint, size?: number): Uint8Array {
   );
 }
 
-/** Formats a date or time as ISO 8601. A value out of range, which some use for infinity, stays a number as text. */
+/** Formats a date or time as ISO 8601. If it is out of range, returns the raw number `count` as a string. */
 export function temporalText(count: bigint, { family, unitNs, digits }: Temporal): string {
   const ns = count * unitNs;
   const seconds = floorDivide(ns, SECOND_NS);
@@ -113,7 +113,7 @@ export function temporalText(count: bigint, { family, unitNs, digits }: Temporal
 const ISO_8601 =
   /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)(?:\.(\d{1,9}))?)?(Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?$/i;
 
-/** The reverse of `temporalText`. A timestamp needs an offset, and the other types have none. */
+/** Parses an ISO 8601 date or time into Avro's integer. Only a `timestamp` has a UTC offset, and it must have one. */
 export function temporalCount(text: string, type: Temporal): bigint | undefined {
   if (/^-?\d{1,19}$/.test(text))
     return temporalText(BigInt(text), type) === text ? BigInt(text) : undefined;
@@ -124,7 +124,7 @@ export function temporalCount(text: string, type: Temporal): bigint | undefined 
     ISO_8601.exec(full) ?? [];
   if (day === undefined || (zone !== undefined) !== (family === 'timestamp')) return undefined;
   const date = new Date(`${day}T${time}${seconds}Z`);
-  // A Date takes the 30th of February for a day in March.
+  // Reject impossible dates such as 30 February, which `Date` silently rolls over into March.
   if (date.getUTCDate() !== Number(day.slice(-2))) return undefined;
   const offset = (sign === '-' ? -60 : 60) * (Number(hours) * 60 + Number(minutes));
   const ns = BigInt(date.getTime() / 1000 - offset) * SECOND_NS + BigInt(fraction.padEnd(9, '0'));

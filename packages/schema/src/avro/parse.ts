@@ -82,7 +82,7 @@ class AvroSchema implements Schema {
     checkSize(Buffer.byteLength(json));
     let value;
     try {
-      // Allow twice the depth, because a union's wrapper adds a level to each value.
+      // Allow twice the nesting depth, because a union adds a JSON level, as in `{ "int": 1 }`.
       value = parseExactJson(json, 2 * (DEPTH_MAX + 1), JSON_VALUES_MAX);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;

@@ -1,4 +1,4 @@
-/** Turns the text of a schema and of its references into types. Like Java's parser, it allows comments. */
+/** Parses the JSON text of an Avro schema into `AvroType` objects. As in Java, the JSON may contain comments. */
 import { Buffer } from 'node:buffer';
 import { isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
@@ -13,7 +13,7 @@ import { Encoder } from './encoder.ts';
 import { isCount, logicalTypeOf } from './logical-types.ts';
 import { STEPS_MAX } from './walk.ts';
 
-/** How strictly to parse: `strict` validates names and defaults, and `literal` also validates decimal types. */
+/** How strictly to parse. `strict` rejects invalid names and defaults; `literal` also rejects invalid decimals. */
 type Checks = 'none' | 'strict' | 'literal';
 
 const NAME_LENGTH_MAX = 500;
@@ -64,7 +64,7 @@ interface Scope {
   parts: number;
 }
 
-/** A place in the JSON text, as a list that is linked to the parent. */
+/** The path to a value in the schema's JSON, for error messages. Undefined is the root. */
 type Place = readonly [parent: Place, key: string | number] | undefined;
 
 class Parser {
@@ -191,7 +191,7 @@ class Parser {
     }
     this.#unfinished.delete(name);
     if (!earlier) return this.#withLogicalType(type, place);
-    // An identical redefinition is allowed, because two references may contain the same type.
+    // A type may be defined twice if both definitions are equal, as when two imports contain it.
     const textOf = (each: AvroType) => canonicalText(each, (other) => other !== name, true);
     return textOf(earlier) === textOf(type) ? earlier : clash();
   }

@@ -1,6 +1,6 @@
 /**
- * Schema resolution: which part of a reader's schema takes which part of a writer's. The verdict is that of
- * `SchemaCompatibility` in Avro's Java library, which Confluent's registry calls.
+ * Avro's schema resolution: matches the fields and union branches of a reader's schema to those of
+ * a writer's. It judges compatibility as Avro's Java library does, which Confluent's registry uses.
  */
 import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
@@ -20,7 +20,7 @@ const PROMOTIONS: Partial<Record<Kind, readonly Kind[]>> = {
   bytes: ['string'],
 };
 
-/** Compares two types that are no unions, without looking inside. Namespaces do not count. */
+/** Whether the non-union type `writer` can be read as `reader`. Their fields and items are not compared. */
 const matches = (reader: AvroType, writer: AvroType): boolean =>
   reader.kind === writer.kind
     ? reader.size === writer.size &&

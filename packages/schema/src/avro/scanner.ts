@@ -14,11 +14,14 @@ import { DECIMAL_BYTES_MAX, digitsIn } from './logical-types.ts';
 import type { Decimal } from './logical-types.ts';
 import { Walk } from './walk.ts';
 
-/** Limits a payload's values by its size. Nulls take no space, so a 4-byte array could hold a million of them. */
+/**
+ * The most values that a payload of this size may hold. The limit is needed because an Avro null
+ * takes no bytes, so a 4-byte payload could declare an array of a million nulls.
+ */
 export const valuesMax = (bytes: number): number => 1000 + 16 * bytes;
 export const TOO_MANY_VALUES = 'the payload has too many values that take no bytes';
 
-/** From this length on, a native call is faster than a loop. */
+/** For strings of at least this many bytes, Node's `isUtf8` is faster than a JavaScript loop. */
 const NATIVE_UTF8_BYTES = 96;
 const CUT = 'the payload ends inside this value';
 
@@ -85,7 +88,7 @@ export class Scanner extends Walk {
     }
   }
 
-  /** Calls `read` at each item of an array or map, or else skips the item. */
+  /** Moves through an encoded array or map, and calls `read` for each item. Without `read`, items are skipped. */
   protected blocks(type: AvroType, read?: () => void): void {
     for (let index = 0, count; (count = this.long()) !== 0;) {
       const size = count < 0 ? this.long() : 0;
@@ -157,7 +160,7 @@ export class Scanner extends Walk {
     return start;
   }
 
-  /** Like `take`, for bytes that must be UTF-8. */
+  /** Moves past `length` bytes, and returns where they start. Throws if they are not valid UTF-8. */
   protected utf8(length: number): number {
     const start = this.take(length);
     const { bytes, at: end } = this;

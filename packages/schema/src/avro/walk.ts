@@ -7,7 +7,7 @@ export const JSON_VALUES_MAX = 150_000;
 
 /** The base class for traversing an Avro value. It tracks the field path for errors, and limits the work done. */
 export class Walk {
-  /** The first `depth` entries are the path to the current value. Maps use indexes, as their keys are user data. */
+  /** The field names and indexes that lead to the current value. Only the first `depth` entries are valid. */
   protected readonly path: (string | number)[] = [];
   protected depth = 0;
   stepsLeft: number;

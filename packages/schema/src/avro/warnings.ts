@@ -1,4 +1,4 @@
-/** Finds changes that Avro calls compatible, although they change or lose what old records say. */
+/** Finds schema changes that Avro allows but that alter data, such as reading a `long` as a `float`. */
 import { PayloadError } from '../schema.ts';
 import type { Finding } from '../schema.ts';
 import type { AvroType } from './avro-type.ts';

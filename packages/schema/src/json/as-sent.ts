@@ -1,7 +1,7 @@
 /**
- * Chooses the JSON to write for a record's key, in topics that do not use the canonical form of
- * `key-form.ts`. The bytes decide the partition, so the result must never change. It needs no
- * access to a schema library's internals, and so works with any of them.
+ * Chooses the JSON to write for a record's key, in topics that do not normalize the order of a
+ * key's properties. A key's bytes decide its partition, so future releases must produce exactly the
+ * same JSON.
  */
 import type { Json } from '../exact-json.ts';
 import type { Node } from './node.ts';
@@ -11,7 +11,7 @@ import { checkValue, isRecord } from './payload.ts';
 import { project } from './project.ts';
 import { same } from './same.ts';
 
-/** Returns JSON that the user's schema parses to `output`, or `INVALID` if a generated default prevents that. */
+/** Picks the JSON to write for `value`. Returns `INVALID` if it cannot include a default such as `Date.now()`. */
 export function asSent(whole: Part, root: Node, value: unknown, output: unknown): unknown {
   if (same(value, output)) return value;
   const pruned = (form: unknown): Json => project(root, form as Json, { defaults: false });
@@ -28,7 +28,7 @@ export function asSent(whole: Part, root: Node, value: unknown, output: unknown)
   return checkValue(root, value) || same(value, pruned(filled(value, output))) ? value : INVALID;
 }
 
-/** Adds to `input` the properties that only `output` has. With `cleaned`, strings are taken from `output` too. */
+/** Deep-merges the fields that parsing added (`output`) into `input`. With `cleaned`, parsed strings win too. */
 export function filled(input: unknown, output: unknown, cleaned = false): unknown {
   if (cleaned && typeof input === 'string' && typeof output === 'string') return output;
   if (input === undefined || input === output) return output;

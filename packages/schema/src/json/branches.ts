@@ -1,6 +1,7 @@
 /**
- * Keeps a reader from taking one branch of a writer's union for another. A refund `{ cents, reason }`
- * would pass for a payment `{ cents }` once a reader has dropped the `reason` that it does not know.
+ * Detects when stripping unknown properties makes a value match the wrong branch of a union. For
+ * example, a refund `{ cents, reason }` would look like a payment `{ cents }` to a consumer whose
+ * schema lacks `reason`.
  */
 import { isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
@@ -17,10 +18,7 @@ import type { Violation } from './validate.ts';
 /** Checks a value against its copy without unknown properties (`kept`). May throw a `PayloadError`. */
 type Guard = (value: Json, kept: Json) => void;
 
-/**
- * Creates a check that stripping unknown properties does not make a value look like another branch
- * of its union. Returns undefined if the writer's schema has no unions, or equals the reader's.
- */
+/** Creates a check that throws if a value, stripped of unknown properties, matches a different union branch. */
 export function branchGuard(writer: SchemaSource, readerText: string): Guard | undefined {
   if (writer.text === readerText && writer.imports.length === 0) return undefined;
   if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;
@@ -28,7 +26,7 @@ export function branchGuard(writer: SchemaSource, readerText: string): Guard | u
   try {
     root = compile(writer, { compilePattern }).root;
   } catch (error) {
-    // Skip the guard, so that records of an imported schema that does not compile stay readable.
+    // If we cannot compile the writer's schema, skip the check, so that its records stay readable.
     if (error instanceof SchemaError) return undefined;
     throw error;
   }
@@ -43,7 +41,7 @@ export function branchGuard(writer: SchemaSource, readerText: string): Guard | u
   };
 }
 
-/** Returns a guard that warns once when the reader drops an unknown property from a record without a schema id. */
+/** Returns a check for records without a schema id. It warns the first time that an unknown property is stripped. */
 export function dropWarner(warn: (finding: Finding) => void): Guard {
   let hasWarned = false;
   return (value, kept) => {
@@ -91,7 +89,7 @@ function mistaken(node: Node, value: Json, kept: Json, budget: Budget): Violatio
   return found;
 }
 
-/** Finds a property that the reader has dropped, and returns its name. */
+/** Returns the name of a property, at any depth, that `value` has and its stripped copy `kept` lacks. */
 function lostName(value: Json, kept: Json): string | undefined {
   for (const [step, item, keptItem] of value === kept ? [] : pairsOf(value, kept)) {
     const name = keptItem === undefined ? pathText([step]) : lostName(item, keptItem);

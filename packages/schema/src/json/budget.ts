@@ -1,13 +1,13 @@
-/** The default work budget. One step takes about as long as the check of one keyword. */
+/** The default limit on the work of one operation, in steps. Checking one JSON Schema keyword is about one step. */
 const STEPS_MAX = 4_000_000;
-/** How deeply subschemas may be applied within each other. The call stack has room for this many. */
+/** The maximum depth of recursion into subschemas. It prevents a stack overflow. */
 const NESTING_MAX = 1000;
 
 export class BudgetError extends Error {
   override readonly name = 'BudgetError';
 }
 
-/** Ends a piece of work that takes too long. It counts steps, so it needs no clock. */
+/** Counts the work of a schema operation, such as a validation, and throws a `BudgetError` at the limit. */
 export class Budget {
   spent = 0;
   #nesting = 0;

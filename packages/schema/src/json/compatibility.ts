@@ -1,14 +1,15 @@
 /**
- * Proves that every value of the writer's schema is valid under the reader's. What cannot be proved is
- * refused, so a compatible change may be refused, but an incompatible one never passes.
+ * Checks that every value that the writer's JSON Schema allows is also valid under the reader's.
+ * The check is conservative: it may refuse a compatible change, but never accepts an incompatible
+ * one.
  *
- * The writer is a conjunction of nodes. Leaving out one of its keywords only widens it, which is safe.
- * Each keyword of the reader must follow from the writer. If that fails, the writer is split at a union,
- * and each case is proved alone. For recursive schemas, a pair that is being compared counts as proved:
- * it comes up again only for a smaller part of the value.
+ * Each of the reader's constraints must follow from the writer's, as `minimum: 0` follows from
+ * `minimum: 5`. If one does not, and the writer has a union, each branch is checked separately. In
+ * recursive schemas, a pair of subschemas that is already being compared is assumed compatible.
  *
- * A typed reader drops the properties that it does not know. The proof allows for that only where the
- * branches of both sides' unions can still be told apart. Elsewhere it goes on without dropping.
+ * Consumers that use zod, Valibot or ArkType strip unknown properties. For them, the writer may
+ * have extra properties, unless stripping those could make a value match a different branch of a
+ * union.
  */
 import { exactJsonText } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
@@ -47,7 +48,7 @@ interface Reading {
   readonly drops?: boolean;
   /** Whether the reader picks a union's first matching branch, even if a later one would keep more properties. */
   readonly takesFirstBranch?: boolean;
-  /** Adjusts a subschema of the reader before it is compared with these subschemas of the writer. */
+  /** A hook that can remove constraints from a subschema of the reader before it is compared with the writer's. */
   readonly adapt?: (reader: Node, written: readonly Node[], budget: Budget) => Node;
 }
 
@@ -61,7 +62,7 @@ export function incompatibilities(reader: Node, writer: Node, reading: Reading =
   }
 }
 
-/** A set of values that the writer can produce: those of `types` that match all `parts` and no `excluded`. */
+/** The writer's side of a comparison: the values that match every schema in `parts` and none in `excluded`. */
 interface Writer {
   readonly parts: readonly Node[];
   readonly types: number;
@@ -80,7 +81,7 @@ const stricter = (what: string): Violation =>
     `the reader demands ${what}, which the writer does not guarantee; keep the writer's rule, or use a new property`,
   );
 
-/** Returns the schema without `additionalProperties: false`, unless it has a limit such as `maxProperties`. */
+/** Removes `additionalProperties: false` from a copy of the schema. Schemas with size limits stay unchanged. */
 const opened = (node: Node): Node =>
   node.additionalProperties === NEVER && node.bounds.length === 0
     ? Object.assign(new Node(), node, { additionalProperties: undefined })
@@ -98,10 +99,14 @@ class Proof {
   readonly #reading: Reading;
   readonly #budget: Budget;
   readonly #equivalence: Equivalence;
-  /** The same compatibility check, but for a reader that does not strip unknown properties. */
+  /** A second checker, which assumes that the reader keeps unknown properties instead of stripping them. */
   readonly #lossless: Proof;
   readonly #results = new Map<string, readonly Violation[]>();
-  /** The schema pairs assumed compatible, to end recursion. If one proves false, later results are discarded. */
+  /**
+   * The reader/writer schema pairs that count as compatible so far. A pair is added before it is
+   * checked, so that recursion ends. If it fails, the pairs added after it are forgotten, because
+   * their results may rely on it.
+   */
   readonly #assumed: string[] = [];
 
   constructor(reading: Reading, budget = new Budget(), equivalence = new Equivalence(budget)) {
@@ -222,9 +227,9 @@ class Proof {
     });
   }
 
-  /** Whether `branch` can still be told from the union's `others` after the reader strips unknown properties. */
+  /** Whether a union's `branch` stays distinct from its other branches once unknown properties are stripped. */
   #staysApart(branch: Node, others: readonly Node[], reader: Node): boolean {
-    /** Whether property `name` distinguishes the two branches, and is required by the reader, so never stripped. */
+    /** Whether property `name` tells the union branches `node` and `other` apart, and the reader requires it. */
     const marks = (name: string, node: Node, other: Node): boolean => {
       const writer = this.#and(EVERYTHING, [node]);
       const written = this.#and(EVERYTHING, this.#property(writer, name));
@@ -266,8 +271,8 @@ class Proof {
   }
 
   /**
-   * Whether the reader is certain to accept this value. A string `format` without a pattern, as
-   * from Valibot, cannot be tested here, so it passes only if the writer has the same format.
+   * Whether the reader's schema is certain to accept this value. We cannot test a `format` such as
+   * "email" that has no `pattern`, so then the writer's schema must declare the same format.
    */
   #accepts(reader: Node, value: Json, written: readonly Node[]): boolean {
     if (validate(reader, value, this.#budget)) return false;
@@ -485,7 +490,7 @@ class Proof {
     }
   }
 
-  /** Checks the reader's `patternProperties` entry for `source`, or else its `additionalProperties`. */
+  /** Checks the compatibility of `additionalProperties`, or of the `patternProperties` entry with regex `source`. */
   #otherProperties(writer: Writer, reader: Node, schema: Node, source?: string): Violation[] {
     const covered = this.#names(source === undefined ? [reader] : [], (node) =>
       node.patternProperties.map(([each]) => each.source),
@@ -544,7 +549,7 @@ class Proof {
     }
   }
 
-  /** Whether no value of the `chosen` branches can match another branch, even with additional properties. */
+  /** Whether values of the `chosen` union branches never match the other branches, even with extra properties. */
   #isTagged(chosen: readonly Node[], branches: readonly Node[]): boolean {
     const others = this.#containers(branches.filter((each) => !chosen.includes(each)));
     return this.#containers(chosen).every((node) => {
@@ -553,7 +558,7 @@ class Proof {
     });
   }
 
-  /** Reports if the writer's objects would match an earlier branch of the reader's union than the intended one. */
+  /** Reports objects that would lose properties because the reader parses them with too early a union branch. */
   *#overtaken(writer: Writer, branches: readonly Node[]): Iterable<Violation> {
     const possible = this.#containers(branches).filter(
       (each) => !this.#disjoint(writer, each, 0, true),
@@ -562,8 +567,9 @@ class Proof {
     const [own] = possible
       .filter((each) => this.#holds(writer, each))
       .sort((a, b) => a.properties.size - b.properties.size);
-    // Whether this reader branch could accept the object and strip some of its properties. Objects
-    // that match an earlier branch of the writer's union do not count: the writer uses that branch.
+    // Whether this branch of the reader's union could accept one of the writer's objects and strip
+    // properties from it. Objects that an earlier branch of the writer's own union would have
+    // parsed are left out.
     const takesMore = (branch: Node): boolean =>
       this.#lossless.#mayDrop(writer, branch) &&
       !this.#containers(writer.earlier).some((each) =>

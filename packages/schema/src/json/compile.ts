@@ -75,7 +75,7 @@ const DRAFT =
   /^https?:\/\/json-schema\.org\/(?:draft-0([467])\/|draft\/(2019-09|2020-12)\/)?schema#?$/;
 const ROOT_URI = 'schema://registry/';
 const URI_LENGTH_MAX = 2000;
-/** Names are limited in length, because comparing two of them counts as one step of the work budget. */
+/** The maximum length of a property name in a schema. It keeps comparisons of names cheap. */
 const NAME_LENGTH_MAX = 2000;
 const TYPE_MASKS = new Map<Json, number>(Object.entries(TYPES));
 const FIRST_DRAFTS = new Map(
@@ -308,7 +308,7 @@ class Compiler {
     }
   }
 
-  /** Reads a keyword without subschemas. One that no draft knows is an annotation. */
+  /** Compiles a JSON Schema keyword that has no subschemas, such as `minimum`. Unknown keywords are ignored. */
   #assertion(node: Node, at: Place): void {
     const { key, value, scope } = at;
     const side = /min/i.test(key) ? 1 : -1;
@@ -442,14 +442,14 @@ class Compiler {
     for (const step of pointer) {
       this.#budget.spend(10);
       target = target && child(target, step.replaceAll('~1', '/').replaceAll('~0', '~'));
-      // Reuse the scope of an already compiled subschema, whose `$id` may change the base URI.
+      // If the `$ref` path enters a compiled subschema, use the base URI that its `$id` may set.
       const known = isJsonObject(target?.value) && this.#nodes.get(target.value);
       if (known) target = this.#places.get(known);
     }
     return target ?? fail(at, `${quoted} points to nothing`);
   }
 
-  /** Collects the subschemas for the same value in `node.inPlace`. Returns their nesting depth; throws on a cycle. */
+  /** Lists the subschemas of `allOf`, `anyOf`, `if` etc. in `node.inPlace`. Returns how deeply they nest. */
   #link(node: Node, from: Place, depth: number): number {
     const place = this.#places.get(node) ?? from;
     let height = this.#heights.get(node);
@@ -472,7 +472,10 @@ class Compiler {
     return height;
   }
 
-  /** Rewrites an unconditional `unevaluatedProperties` as `additionalProperties`, whose changes can be compared. */
+  /**
+   * Rewrites `unevaluatedProperties` as `additionalProperties` where both mean the same, because
+   * the compatibility check understands only the latter.
+   */
   #simplifyUnevaluated(node: Node): void {
     const parts = conjunctsOf([node], this.#budget);
     const plain = (part: Node): boolean =>

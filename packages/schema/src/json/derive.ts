@@ -26,7 +26,7 @@ import type { StandardSchema } from './standard-schema.ts';
 
 type Options = Record<string, unknown>;
 
-/** The options with which each library emits its own JSON Schema, without Relevo's corrections. */
+/** The basic options for each schema library's converter to JSON Schema. */
 const PLAIN_OPTIONS: Record<string, Options> = {
   zod: { unrepresentable: 'any' },
   valibot: { errorMode: 'ignore' },
@@ -37,13 +37,13 @@ const COUNTS_UNITS = /((?<!\\)\.|\[\^[^\]]*\]|\\[DSW]\]?)[()*+?:]*([{.]|\[\^|\\[
 
 interface Derived {
   readonly text: string;
-  /** The compiled `text`, which every stored value must satisfy. */
+  /** The generated JSON Schema in compiled form. Producers validate the JSON that they write against it. */
   readonly root: Node;
   /** Consumers strip the properties that this JSON Schema does not allow, before they run the user's schema. */
   readonly known: Node;
 }
 
-/** Throws a `SchemaError` if JSON Schema cannot describe the input. */
+/** Generates a JSON Schema from a zod, Valibot or ArkType schema. Throws a `SchemaError` if that is impossible. */
 export function derive(schema: StandardSchema): Derived {
   const { vendor } = schema['~standard'];
   let preprocesses = false;
@@ -69,12 +69,16 @@ export function derive(schema: StandardSchema): Derived {
   addNote(closed.raw, 'plain', plainDigestOf(plain));
   const text = exactJsonText(closed.raw);
   const root = compileOwn(text);
-  // A `z.preprocess` function may need undeclared properties, such as a field's old name. If there
-  // is one, consumers strip unknown properties only from objects that the user declared as strict.
+  // Consumers normally strip undeclared properties before parsing. But `z.preprocess` may need
+  // them, for example to rename an old field. So if the schema uses it, they are stripped only from
+  // objects that the user declared as strict.
   return { text, root, known: preprocesses ? compileOwn(given) : root };
 }
 
-/** Annotates the union branches that the user made strict, before all objects get `additionalProperties: false`. */
+/**
+ * Marks the union branches that the user declared as strict objects. Later we add
+ * `additionalProperties: false` to the other objects too, and could no longer tell them apart.
+ */
 function withStrictBranches(text: string): string {
   if (!text.includes('"anyOf"')) return text;
   const root = compileOwn(text);
@@ -109,7 +113,7 @@ function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {
 const compileOwn = (text: string, compilePattern = ownPattern): Node =>
   compile({ text, imports: [] }, { strict: true, compilePattern }).root;
 
-/** Compiles a pattern to a native RegExp. That is safe, because the user's schema library runs it as one anyway. */
+/** Compiles a pattern from the user's own schema. It is trusted, so a native, backtracking RegExp is fine. */
 function ownPattern(source: string): Matcher {
   if (/\\[1-9k]/.test(source.replaceAll('\\\\', '')))
     throw new SyntaxError('back-references are not supported; check this in a refinement');

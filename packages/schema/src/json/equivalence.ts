@@ -1,7 +1,7 @@
 import type { Budget } from './budget.ts';
 import { ANY, Node, numberText } from './node.ts';
 
-/** A node's own keywords as a text, and its subschemas in a fixed order. */
+/** A schema prepared for comparison: its constraints serialized as `text`, and its subschemas as `children`. */
 interface Shape {
   readonly text: string;
   readonly children: readonly Node[];

@@ -1,7 +1,8 @@
 /**
- * Undoes a schema's transforms on a value that was read, so that writing it does not apply them
- * twice. A transform has no inverse, but the JSON that it was given is known. That JSON replaces a
- * field only if the target's schema parses it to the field's current value.
+ * Undoes a schema's transforms when a consumed value is produced again. Say a schema turns 500
+ * cents into 5 euros. Writing the 5 would make the next consumer read 0.05, so we write the
+ * original 500. We do so only if the output topic's schema parses the original to the field's
+ * current value.
  */
 import type { Conversion, Forwarding } from '../typed-schema.ts';
 import { pathText } from './node.ts';
@@ -18,9 +19,8 @@ const AMBIGUOUS =
 
 interface Origin extends Forwarding {
   /**
-   * The field values that handlers are known to produce themselves, rather than copy from the
-   * record that they read. For example, a handler that always writes a fee of 500 has not copied
-   * it, even when it reads an amount of 500.
+   * The field values, as "PATH VALUE", that the user's code has written without copying them from a
+   * consumed record. For example, "fee 500" is here if a handler sets a fixed fee of 500.
    */
   readonly inputs?: Set<string>;
 }
@@ -47,12 +47,13 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
   if (entry && from.inputs?.has(entry)) {
     if (from.kind === 'derived' || from.isConstant?.(path)) return value;
-    // We cannot tell whether the user's code copied this value from the consumed record, so that it
-    // is already transformed, or set it to a constant that happens to be equal.
+    // The value equals the one that was consumed. If the user's code copied it, we must undo the
+    // schema's transform; if it is a constant, we must not. We cannot tell which, so throw.
     if (same(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
   }
-  // If the consumed JSON lacks this field, its value may be a default such as the current time.
-  // Omitting it again would give another value, so look for JSON that parses to exactly this one.
+  // Decide whether to search for JSON that the schema parses to exactly this value. One such case
+  // is a field that the consumed record lacked and that got a default like `new Date()`. If we
+  // omitted the field again, the next consumer would get a different date.
   const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
   const reversed = mayReverse ? part.inputFor(value) : INVALID;
   if (reversed !== INVALID) return reversed;
@@ -74,7 +75,7 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   if (from.kind !== 'output' && part.run(inside) !== INVALID) return inside;
   const input = part.inputFor(value);
   if (input !== INVALID) return input;
-  // Return an invalid value without throwing: the later validation gives a better error.
+  // If the value is invalid, return it anyway: the validation before writing gives a clearer error.
   if (from.kind !== 'output' || (asInput === INVALID && shape.kind === 'leaf')) return inside;
   throw refusal(
     path,
@@ -106,7 +107,7 @@ export function conversionIn(
   return undefined;
 }
 
-/** Undoes the transforms of the schemas nested in `part`, such as an optional's inner type or a union's branch. */
+/** Undoes transforms one level down in the schema, such as inside an `optional()` or a union's branch. */
 function fromInside(part: Part, value: unknown, from: Origin, path: Path): unknown {
   const { shape } = part;
   if (shape.kind === 'wrapper')
@@ -117,7 +118,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
     return passed && passed !== value ? passed : inputOf(shape.inner, value, from, path);
   }
   for (const option of shape.kind === 'union' ? shape.optionsFor(value) : []) {
-    // Never probe a branch with the kind 'output', for which `inputOf` throws if it does not match.
+    // Test if the value fits this union branch. Avoid the mode 'output', where a mismatch throws.
     const kind = from.kind === 'input' ? 'input' : 'read';
     const input = inputOf(option, value, { ...from, kind }, path);
     if (option.run(input) === INVALID) continue;
@@ -126,7 +127,7 @@ function fromInside(part: Part, value: unknown, from: Origin, path: Path): unkno
   return value;
 }
 
-/** Undoes a transform on an object. Properties that the user left unchanged get their original JSON from `source`. */
+/** Undoes a transform of a whole object, by restoring unmodified properties from the consumed JSON (`source`). */
 function overlaid(part: Part, value: unknown, changed: unknown, source: unknown): unknown {
   if (same(part.run(source), value)) return source;
   if (!isRecord(value) || !isRecord(changed) || !isRecord(source)) return INVALID;

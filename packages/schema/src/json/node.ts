@@ -1,9 +1,9 @@
-/** A compiled subschema. The differences between the drafts are gone, and references are resolved. */
+/** Defines `Node`, a compiled JSON Schema or subschema. It has the same structure for all JSON Schema drafts. */
 import { ExactNumber, decimalOf } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import type { Budget } from './budget.ts';
 
-/** Sets of types are bit masks. A number is an integer (4) or has a fraction (8). */
+/** A bit mask for each JSON type. `number` has two bits: 4 for integers, and 8 for all other numbers. */
 export const TYPES = {
   null: 1,
   boolean: 2,
@@ -63,7 +63,7 @@ export class Node {
   unions: readonly Union[] = NONE;
   not: Node | undefined;
   condition: readonly [test: Node, then: Node, otherwise: Node] | undefined;
-  /** All subschemas that apply to the value itself, and not to a part of it. */
+  /** The subschemas that apply to the whole value, such as those of `allOf` or `if`, and not to its members. */
   inPlace: readonly Node[] = NONE;
 }
 
@@ -75,7 +75,7 @@ export interface Union {
 export const ANY: Node = new Node();
 export const NEVER: Node = Object.assign(new Node(), { types: 0 });
 
-/** The nodes with all that they include by `allOf` and `$ref`. */
+/** Returns the given schemas, plus all schemas that they include through `allOf` or `$ref`, recursively. */
 export function conjunctsOf(nodes: readonly Node[], budget: Budget): Node[] {
   const all = new Set(nodes);
   for (const { allOf } of all) {

@@ -28,7 +28,7 @@ export function parseJsonSchema(source: SchemaSource, options?: ParseOptions): S
   );
 }
 
-/** Compiles the schema so that each property with a computed default is required. */
+/** Compiles a stricter schema, in which properties with a default like `Date.now()` are required. */
 function withoutComputedDefaults(source: SchemaSource): Node {
   const { root } = compile(source, { compilePattern });
   for (const node of reachable([root])) {

@@ -18,7 +18,8 @@ let cacheBytes = 0;
 
 /** Throws a `SyntaxError` if the pattern is invalid or not supported. */
 export function compilePattern(source: string, parsing: Budget): Matcher {
-  // A cache hit counts as the same work, so that reaching the work limit is deterministic.
+  // A cached regex uses up as much of the work limit as compiling it would. Otherwise a schema
+  // could be accepted or rejected depending on what is in the cache.
   const cached = cache.get(source);
   if (cached === undefined) build(source, parsing);
   else parsing.spend(cached.buildSteps);
@@ -61,7 +62,7 @@ function allocate(bytes: number): void {
 type CharacterTest = (code: number) => boolean;
 type Assertion = (text: string, at: number, budget: Budget) => boolean;
 
-/** An instruction reads a character, asserts something, or only forks. The final one has no `next`. */
+/** A node of a regex's NFA. It consumes a character, tests an assertion such as `^`, or just branches. */
 interface Instruction {
   readonly id: number;
   readonly next: Instruction[];
@@ -84,7 +85,7 @@ const NO_MATCH = -2;
 const END = -1;
 const ASCII_SIZE = 128;
 const EMPTY_TABLE = new Int32Array(0);
-/** Indexes the transition table. Each state has a column for end of text, then one for each ASCII character. */
+/** Returns the index in the DFA's flat transition table for a state and an ASCII code (-1 for the end of text). */
 const cellOf = (state: number, code: number): number => state * (ASCII_SIZE + 1) + code - END;
 
 const atStart: Assertion = (_, at) => at === 0;

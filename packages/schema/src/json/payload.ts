@@ -10,13 +10,13 @@ import type { Node } from './node.ts';
 import { check, findingOf, inside, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
-/** The limit for the scalars, arrays, objects and property names in one document, which parsing must all build. */
+/** The maximum total number of scalars, arrays, objects and property names in one JSON document. */
 export const VALUES_MAX = 250_000;
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /** Matches numbers in JSON text that `JSON.parse` might round. It can also match inside strings. */
 const LONG_NUMBER = /[:,[][ \t\r\n]*-?([\d.]{16}[\d.eE+-]*|[\d.]{1,15}[eE][\d+-]+)/g;
 
-/** A quick test before the slower LONG_NUMBER. V8 runs 16 copies of the class faster than `{16}`. */
+/** Quickly finds numbers long enough to be rounded. V8 matches the repeated `[\d.]` faster than `[\d.]{16}`. */
 const MANY_DIGITS = new RegExp('[\\d.]'.repeat(16));
 const TINY_NUMBER = /\d[eE]-\d\d\d+[\s,\]}]/;
 
@@ -104,7 +104,7 @@ export function withDoubles(value: Json, path: (string | number)[] = []): unknow
   });
 }
 
-/** Says why a program's value is no JSON, or does not fit the schema. */
+/** Validates a JavaScript value. Returns a problem if JSON cannot represent it, or if it violates the schema. */
 export function checkValue(root: Node, value: unknown): Finding | undefined {
   const found = validateJson(value);
   return found ? findingOf(found) : check(root, value as Json);
@@ -117,7 +117,7 @@ export const isRecord = (value: unknown): value is Record<string, unknown> =>
   Object.prototype.toString.call(value) === '[object Object]' &&
   typeof value['toJSON'] !== 'function';
 
-/** Finds what `JSON.stringify` would change, and what readers would refuse. */
+/** Finds a value that JSON cannot represent, such as NaN or a Date, or that exceeds the size or depth limit. */
 function validateJson(value: unknown, depth = 0, count = { values: 0 }): Violation | undefined {
   if (++count.values > VALUES_MAX)
     return violation(`there are more than ${VALUES_MAX} values and names`);

@@ -9,7 +9,7 @@ import type { Node } from './node.ts';
 import { isRecord } from './payload.ts';
 import { mayMatch, tooComplex, validate } from './validate.ts';
 
-/** Leaves out the properties that closed objects do not know. The result may still be invalid. */
+/** Strips the properties that `additionalProperties: false` forbids. It does not validate the result. */
 export function project(
   root: Node,
   value: Json,
@@ -58,7 +58,7 @@ function projected(node: Node, value: Json, defaults: boolean, budget: Budget): 
   return result;
 }
 
-/** Chooses the branch that fits and keeps most of the value. */
+/** Picks the union branch that accepts the value with the least data stripped as unknown properties. */
 function bestBranch(branches: readonly Node[], value: Json, budget: Budget): Node | undefined {
   let best = branches.find((branch) => !validate(branch, value, budget));
   let most = 0;

@@ -15,9 +15,9 @@ export interface Reading {
   readonly input: unknown;
   /** Whether the schema changed or removed a value. If false, it only added some, such as defaults. */
   readonly isConverted: boolean;
-  /** Whether a conversion has kept the type, as from cents to euros, so that the output could pass for an input. */
+  /** Whether a transform changed a value but not its type, as when the number 500 (cents) becomes 5 (euros). */
   readonly keepsType: boolean;
-  /** Whether the output may contain a default. */
+  /** Whether the schema may have filled in a default while parsing this value. */
   readonly isFilled: boolean;
 }
 
@@ -27,7 +27,7 @@ const readings: WeakMap<object, Reading> = Reflect.get(globalThis, SHARED) ?? ne
 Reflect.set(globalThis, SHARED, readings);
 
 let hasAmbiguous = false;
-/** Whether this process has read a value whose transform kept its type, so that it could be transformed twice. */
+/** Whether any schema in this process has changed a value but not its type, as from 500 (cents) to 5 (euros). */
 export const hasAmbiguousReadings = (): boolean => hasAmbiguous;
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
@@ -43,7 +43,7 @@ export const hasReadings = (value: unknown, depth = 0): boolean =>
     readings.has(value) ||
     Object.values(value).some((member) => hasReadings(member, depth + 1)));
 
-/** Remembers the JSON `input` from which `output` and its nested objects were parsed. Undefined if they are equal. */
+/** Remembers that a schema parsed the JSON `input` into `output`. Returns undefined if parsing changed nothing. */
 export function noteReading(output: unknown, input: unknown, depth = 0): Reading | undefined {
   if (output === input || depth > DEPTH_MAX) return undefined;
   let [differs, isConverted, keepsType] = [
@@ -72,7 +72,7 @@ export function noteReading(output: unknown, input: unknown, depth = 0): Reading
   return reading;
 }
 
-/** If we remember the JSON from which a schema parsed `original`, remembers the same JSON for `copy`. */
+/** Associates `copy` with the JSON from which `original` was parsed, if that JSON is known. */
 export function copyReading(original: object, copy: object): void {
   const reading = readings.get(original);
   if (reading !== undefined) readings.set(copy, { ...reading, output: copy });

@@ -1,6 +1,7 @@
 /**
- * The broker's fast path. It walks the bytes of a payload, and builds a value only where a keyword needs it. It can prove
- * that a payload is valid. In every other case the parser and `validate` decide, and name the cause.
+ * The broker's fast path for JSON Schema validation. It scans a payload's bytes, mostly without
+ * building JavaScript values. It can only confirm that a payload is valid. If it cannot, the caller
+ * parses the payload and runs the full validator, which also produces the error message.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { Json } from '../exact-json.ts';
@@ -27,7 +28,7 @@ interface Property {
   readonly bytes: Uint8Array;
   readonly node: Node;
   readonly requiredBit: number;
-  /** The property that came next in the last payload. It is tried first, which usually saves a map lookup. */
+  /** The property that followed this one in the previous payload. Guessing the same order saves a map lookup. */
   next: Property | undefined;
 }
 
@@ -190,7 +191,7 @@ class Scanner {
   }
 }
 
-/** Whether the node constrains members only with `items`, `properties`, `additionalProperties` and `required`. */
+/** Whether an array or object schema is simple enough to be validated on the raw bytes, without parsing them. */
 const isWalkable = (node: Node): boolean =>
   node.prefixItems.length + node.patternProperties.length === 0 &&
   node.required.length <= REQUIRED_MAX &&

@@ -39,7 +39,7 @@ const UNSTORED_DEFAULT =
 const READERS_DEFAULT =
   'a record lacks it and its default seems to be computed, so two readings can differ; let writers without the definition (HTTP, the command line, MQTT, connectors) give it, or use a constant default';
 
-/** Throws a `SchemaError` if JSON Schema cannot describe the input. */
+/** Adapts a zod, Valibot or ArkType schema for a topic. Throws a `SchemaError` if JSON Schema cannot express it. */
 export function standardSchema<In, Out>(
   schema: StandardSchema<In, Out>,
   warn?: (finding: Finding) => void,
@@ -58,7 +58,7 @@ export function standardSchema<In, Out>(
   let computed: Path | undefined;
   const onUnstored = (path: Path): void =>
     warn?.({ path: pathText(path), message: UNSTORED_DEFAULT });
-  /** Whether `form` is valid to store, has all its defaults filled in, and parses to `output`. */
+  /** Whether the candidate JSON `form` is valid, needs no further defaults, and parses to `output`. */
   const isFaithful = (form: unknown, output: unknown): boolean =>
     form !== INVALID &&
     !checkValue(root, form) &&
@@ -68,14 +68,15 @@ export function standardSchema<In, Out>(
     try {
       return withDefaults(whole, given, { onUnstored });
     } catch (error) {
-      // Filling in defaults field by field failed. Try taking them from the fully parsed value.
+      // We could not fill in the defaults one field at a time. Instead, parse the whole value with
+      // the user's schema, and copy the defaults from the result.
       const output = parse(given);
       const form = asSent(whole, root, given, output);
       if (isFaithful(form, output)) return form;
       throw error;
     }
   };
-  /** Updates the JSON to write with the fields that parsing added and the strings that it changed, as by `trim`. */
+  /** Copies defaults and normalized (say, trimmed) strings from the parsed `output` into the JSON to be written. */
   const completed = (stored: unknown, output: unknown): unknown => {
     for (const withStrings of [true, false]) {
       const full = filled(stored, output, withStrings);
@@ -96,8 +97,9 @@ export function standardSchema<In, Out>(
     // ArkType keeps undeclared properties, but the registered schema forbids them, so strip them.
     const declared = checkValue(root, stored) ? pruned(root, stored) : stored;
     if (declared !== stored && checkValue(root, declared)) return input;
-    // Write the cleaned-up value only if it parses to the same result as the original input. Skip
-    // that test if parsing is not deterministic, as with a random fallback value.
+    // `declared` is the user's `input` after transforms like `trim`, and without unknown
+    // properties. It is safe to write if consumers parse it to the same result as `input`. We also
+    // accept it if even `input` parses differently each time, as with a random fallback value.
     const isSafe = same(whole.run(declared), output) || !same(whole.run(input), output);
     return completed(isSafe ? declared : input, output);
   };
@@ -123,7 +125,8 @@ export function standardSchema<In, Out>(
       const stored = payload ? withDoubles(decode(payload).value) : value;
       const output = whole.run(stored);
       const found = conversionIn(value, stored, output);
-      // Recheck after applying idempotent transforms such as `trim`, which are safe to run twice.
+      // The schema changes a field. Check again after applying idempotent transforms such as
+      // `trim`: running those twice is harmless, so they should not be reported.
       return found && !payload ? conversionIn(value, storedForm(value), output) : found;
     },
     reader(writer, onDropped) {

@@ -12,7 +12,7 @@ import { same } from './same.ts';
 const CLOCK_TICK_MS = 2;
 /** Matches dates from 2020 to 2089. A default in that range is assumed to be "today" rather than a constant. */
 const RECENT_DATE = /^20[2-8]\d-\d\d-\d\d/;
-/** Caches the last input and output for which `isConstant` was true, for each subschema. */
+/** For each subschema whose default has proved to be a constant, the last value parsed and its result. */
 const constants = new WeakMap<Part, { readonly input: unknown; readonly output: unknown }>();
 
 interface Hooks {
@@ -34,7 +34,7 @@ export function computedField(whole: Part, input: unknown): Path | undefined {
   try {
     withDefaults(whole, input, { onAbsent });
   } catch {
-    // `withDefaults` throws for a default that cannot be written as JSON. Do not report that field.
+    // A default could not be written as JSON. End the search, and return what was found so far.
   }
   return found;
 }
@@ -86,7 +86,9 @@ export function withDefaults(
       const passed = shape.inner.run(filled);
       const wanted = withDefaults(shape.next, passed, hooks, path);
       if (Object.is(wanted, passed)) return filled;
-      // Find an input that the first stage turns into `wanted`. That stage may be a `JSON.parse`.
+      // This is a pipe of two schemas, and `wanted` is the second one's input with its defaults.
+      // Find a value that the first schema parses to `wanted`. Try JSON text too, in case the first
+      // schema calls `JSON.parse`.
       const input = [wanted, isJsonValue(wanted) && JSON.stringify(wanted)].find((each) =>
         same(shape.inner.run(each), wanted),
       );
@@ -143,7 +145,7 @@ function settled(part: Part, value: unknown, output: unknown): unknown {
     return input === INVALID ? value : input;
   }
   if (same(value, output) || !isJsonValue(output) || !same(part.run(output), output)) return value;
-  // If `output` lacks a field that has a default, each consumer might compute another value for it.
+  // Write the parsed value only if it lacks no defaults, which consumers might compute differently.
   return withDefaults(part, output) === output ? output : value;
 }
 
@@ -154,7 +156,7 @@ function withInherited(value: unknown, names: Path): unknown {
   return { ...value, ...Object.fromEntries(known.map((name) => [name, Reflect.get(value, name)])) };
 }
 
-/** Whether two runs of the part give the same output. Libraries do not say whether a default is a constant. */
+/** Parses `input` twice and compares the results, to tell a constant default from one like `Date.now()`. */
 function isConstant(part: Part, input: unknown): boolean {
   const known = constants.get(part);
   const output = known && same(known.input, input) ? known.output : part.run(input);

@@ -10,7 +10,7 @@ import { checkValue, decode, encode, withDoubles } from './payload.ts';
 import { project } from './project.ts';
 import { check } from './validate.ts';
 
-/** The schema that a `$ref` calls `name`. Without a subject, it is registered under that name. */
+/** Another schema, which `$ref` can refer to by `name`. Its registry `subject` defaults to that name. */
 export type JsonSchemaReference =
   | {
       readonly name: string;
@@ -36,7 +36,7 @@ export function jsonSchema<T = unknown>(
       definition: ('schema' in each ? each.schema : each).definition,
     })),
   };
-  // Parse a schema string leniently, because it may come from a registry with fewer checks.
+  // Check a schema less strictly if it is given as text, as it may come from another registry.
   const { root } = compile(sourceOf(definition), {
     strict: typeof schema !== 'string',
     compilePattern,

@@ -133,7 +133,10 @@ const wrongType = (expected: number, type: number): Violation =>
     expected === 0 ? NOT_ALLOWED : `expected ${typesText(expected)}, got ${typesText(type)}`,
   );
 
-/** Rechecks a keyword as zod and others do: an emoji is two characters, and 0.1 + 0.2 is a multiple of 0.1. */
+/**
+ * Retries a failed `minLength` or `multipleOf` check with the looser rules of libraries like zod.
+ * They count an emoji as two characters, and tolerate floating-point rounding errors.
+ */
 function passesInexactly({ raw }: Node, keyword: string, value: Json): boolean {
   if (!notesOf(raw, 'inexact').includes(keyword)) return false;
   if (typeof value === 'string') return value.length >= Number(raw[keyword]);
@@ -154,8 +157,8 @@ function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: Budget
   let size = isNumeric(value) ? value : 0;
   if (typeof value === 'string') {
     size = value.length;
-    // JSON Schema counts code points, not UTF-16 units. Count them only if it can change the
-    // result.
+    // JSON Schema measures a string in code points, but `length` counts UTF-16 units. Counting code
+    // points is slow, so do it only if the string is close enough to the limit for it to matter.
     if (size >= Number(limit) && size <= 2 * Number(limit)) {
       budget.spend(size >> 2);
       for (let at = 0; at < value.length; at++) if ((value.codePointAt(at) ?? 0) > 0xffff) size--;

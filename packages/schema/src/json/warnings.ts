@@ -61,7 +61,7 @@ export function warnings(reader: Node, writer: Node): Finding[] {
         visit(each, before.prefixItems[index], [...path, index]);
       visit(now.items, before.items, [...path, '[]']);
       visit(now.others, before.others, [...path, '*']);
-      // Each branch of the writer is compared with the branch of the reader that is most like it.
+      // For unions, pair each writer branch with the reader branch whose properties are most alike.
       const candidates = (now.branches ?? (before.branches ? [read] : [])).map((node) => ({
         node,
         ...summaryOf(node, budget),

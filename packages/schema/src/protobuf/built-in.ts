@@ -128,6 +128,6 @@ const TYPE_FILES: ReadonlyMap<string, string> = new Map([
   ),
 ]);
 
-/** Returns the built-in file that declares this type, or the message in which it would be nested. */
+/** Returns the path of the built-in .proto file that declares a type such as `google.type.Date`, if any. */
 export const builtInFileOf = (typeName: string): string | undefined =>
   TYPE_FILES.get(typeName.split('.', 3).join('.'));

@@ -1,6 +1,6 @@
 /**
- * Checks a payload by walking its bytes, without building values. Decoders are no check: they skip unknown fields,
- * and cut numbers down to the field's size.
+ * Validates a Protobuf payload by scanning its bytes. Simply decoding it would miss errors, because
+ * decoders skip unknown fields and truncate numbers that are too large for their field.
  */
 import { isUtf8 } from 'node:buffer';
 import { WireType } from '@bufbuild/protobuf/wire';
@@ -11,7 +11,7 @@ import type { Field } from './layout.ts';
 
 /** The maximum number of fields in a payload. A packed list counts as one field. */
 const FIELDS_MAX = 1_000_000;
-/** A native call is quicker than a loop for a string of this size. */
+/** For strings of at least this many bytes, Node's `isUtf8` is faster than a JavaScript loop. */
 const LONG_STRING_BYTES = 96;
 const CUT = 'the data ends inside the field';
 const NO_FIELDS = new Layout();
@@ -32,7 +32,7 @@ export function checkPayload(
   return new Walk(bytes, role).check(layout);
 }
 
-/** Validates one payload. Its private methods return a problem or undefined, and build its path while unwinding. */
+/** Validates one Protobuf payload. Most private methods return an error message, or undefined if all is well. */
 export class Walk {
   fieldCount = 0;
   readonly #bytes: Uint8Array;
@@ -54,7 +54,7 @@ export class Walk {
     return message === undefined ? undefined : { path: this.#path.slice(1), message };
   }
 
-  /** `group` is the field number whose end tag closes the message, or 0. */
+  /** Validates a message's fields. `group` is its field number if it is encoded as a proto2 group, or else 0. */
   #message(layout: Layout, end: number, group: number, depth: number): string | undefined {
     if (depth > DEPTH_MAX) return `messages are nested more than ${DEPTH_MAX} deep`;
     const start = this.#at;
@@ -165,7 +165,7 @@ export class Walk {
     return this.#at > end ? CUT : undefined;
   }
 
-  /** Reads a length, and returns whether so many bytes follow. */
+  /** Reads a length prefix, and returns whether that many bytes remain before `end`. */
   #length(end: number): boolean {
     return this.#varint(end) === undefined && this.#high === 0 && this.#low >>> 0 <= end - this.#at;
   }

@@ -1,6 +1,7 @@
 /**
- * Parses .proto text into a descriptor, in protoc's order. Type names and options stay as they were written.
- * protobufjs's parser will not do: it loses positions, the place of map entries, and the types and digits of options.
+ * Parses .proto text into a FileDescriptorProto, without resolving type names or options. We cannot
+ * use protobufjs's parser: it loses source positions, the order of the nested types that map fields
+ * declare, and the exact values of options.
  */
 import { create } from '@bufbuild/protobuf';
 import { protoCamelCase } from '@bufbuild/protobuf/reflect';

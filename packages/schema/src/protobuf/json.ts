@@ -1,6 +1,7 @@
 /**
- * Converts between Protobuf bytes and canonical JSON. protobuf-es handles only the types with a
- * special JSON form, because its work is not bounded, and its errors quote values and name no path.
+ * Converts between Protobuf bytes and Protobuf's standard JSON. We use protobuf-es's converter only
+ * for Timestamp, Duration and FieldMask. It has no limit on its running time, and its errors leak
+ * user data and do not say which field is wrong.
  */
 import { Buffer } from 'node:buffer';
 import { fromBinary, fromJson, toBinary, toJsonString } from '@bufbuild/protobuf';

@@ -1,4 +1,4 @@
-/** Messages as the wire has them: an extension is a field like any other, and a map is a list of entries. */
+/** Describes how each Protobuf message type is encoded: the numbers, wire types and names of its fields. */
 import { ScalarType } from '@bufbuild/protobuf';
 import type { DescEnum, DescExtension, DescField, DescFile, DescMessage } from '@bufbuild/protobuf';
 import { nestedTypes } from '@bufbuild/protobuf/reflect';
@@ -144,7 +144,7 @@ export function isInRanges(sorted: readonly Range[], number: number): boolean {
   return number >= (sorted[low]?.start ?? Infinity);
 }
 
-/** Returns the message indexes. They are positions in the descriptor, where map entries count too. */
+/** Returns Confluent's message indexes: [1, 0] is the first nested type (maps count) of the file's second message. */
 export const indexesOf = ({ parent, file, proto }: DescMessage): number[] =>
   parent === undefined
     ? [file.proto.messageType.indexOf(proto)]

@@ -90,7 +90,7 @@ export function setOptions(
   }
 }
 
-/** Like `setOptions`, but leaves out the options that are refused, unless they can change the encoding. */
+/** Stores Protobuf options, and skips invalid ones. Invalid `features` still throw, as they affect the encoding. */
 export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt) => {
   for (const [owner, { scope, list }] of file.options)
     for (const option of list) {
@@ -98,7 +98,7 @@ export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt)
       // `spend` throws at the work limit. Keep it outside the `try`, which would ignore that.
       spend(1);
       try {
-        // Report errors at position 0: most are discarded, and finding line numbers is slow.
+        // Report errors at position 0: finding the line is slow, and the `catch` drops most errors.
         setOptions({ ...file, options }, layouts, spend, (_, cause) => failAt(0, cause));
       } catch (error) {
         if (!(error instanceof SchemaError) || option.name === 'features') throw error;

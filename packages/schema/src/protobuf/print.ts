@@ -139,7 +139,8 @@ export class Printer {
     const indexes = new Map(
       nestedType.map(({ name }, index) => [`.${this.#scope}.${name}`, index]),
     );
-    // Map entries after the last real message may be reordered without changing message indexes.
+    // Records refer to nested messages by index, so these must keep their positions. Only the
+    // implicit entry types of maps that come after the last ordinary message may be reordered.
     const fixedCount = nestedType.findLastIndex(({ options }) => !options?.mapEntry) + 1;
     const unprinted = new Set(nestedType);
     const declaredBy = (field: pb.FieldDescriptorProto): number => {
@@ -181,7 +182,7 @@ export class Printer {
   #declares(field: pb.FieldDescriptorProto, nested: pb.DescriptorProto): boolean {
     if (field.type === Type.GROUP) return nested.name.toLowerCase() === field.name;
     if (!nested.options?.mapEntry || nested.name !== mapEntryName(field.name)) return false;
-    // protoc copies the features of a map to its key and value.
+    // The options that protoc itself puts on a map's implicit entry type and its two fields.
     const implied = [
       'map_entry = true',
       ...this.#options(field).filter((text) => text.startsWith('features ')),

@@ -29,7 +29,7 @@ export function wireTypeOf(scalar: ScalarName): WireType {
   return scalar === 'double' || scalar.endsWith('fixed64') ? WireType.Bit64 : WireType.Varint;
 }
 
-/** Returns the value as the integer type holds it, or undefined if it is out of range. */
+/** Returns a bigint for 64-bit types and a number for 32-bit types, or undefined if `value` is out of range. */
 export function integerOf(scalar: ScalarName, value: bigint): number | bigint | undefined {
   const bits = scalar.endsWith('64') ? 64 : 32;
   const isUnsigned = scalar.startsWith('uint') || scalar.startsWith('fixed');

@@ -24,7 +24,7 @@ import { fail } from './values.ts';
 const definitions = new WeakMap<DescFile, SchemaDefinition>();
 const compiledDefinitions = new WeakMap<SchemaDefinition, Compiled>();
 
-/** Takes a message that protobuf-es has generated. Each import that is not built in is registered under its path. */
+/** Creates a topic's schema from protobuf-es's generated code. Your own imports use their paths as subjects. */
 export function protobuf<Desc extends DescMessage>(
   message: Desc,
 ): TypedSchema<MessageInitShape<Desc>, MessageShape<Desc>>;
@@ -71,8 +71,8 @@ function typed(
     if (finding !== undefined) throw new PayloadError(finding);
     return bytes;
   };
-  // Drop fields that our schema does not know, because producing a value that has them would fail.
-  // Keep them if the schema has extensions, which protobuf-es stores as unknown fields.
+  // When decoding, drop unknown fields, or the user could not produce the decoded value again. But
+  // keep them if the schema allows extensions, because protobuf-es stores those as unknown fields.
   const readUnknownFields = [...layouts.values()].some(
     ({ name, extensionRanges }) =>
       extensionRanges.length > 0 && !name.startsWith('google.protobuf.'),
@@ -100,8 +100,8 @@ function typed(
       return (payload) => {
         if (writer === undefined) fail('', 'the data names no schema');
         const { bytes, message } = located(payload, names);
-        // A payload from KafkaJS does not name its message type. Validate it strictly, to be sure
-        // that it is the schema's first message.
+        // KafkaJS does not write which message type a payload has, so we assume the schema's first
+        // one. Validate such a payload strictly, to confirm that assumption.
         const finding =
           message !== payload.message && checkPayload(layoutsAt(message)[0], bytes, 'writer');
         if (finding) throw new PayloadError(finding);

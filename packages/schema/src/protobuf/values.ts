@@ -8,7 +8,7 @@ import { isList } from './layout.ts';
 import type { Field, Layout } from './layout.ts';
 import type { Scalar } from './scalars.ts';
 
-/** Counts work, and throws above a limit. */
+/** Counts `steps` units of work against an operation's limit, and throws if the limit is exceeded. */
 export type Spend = (steps: number) => void;
 
 export function budget(stepsMax: number, error: () => Error): Spend {
@@ -56,7 +56,7 @@ export function readFields(
         reader.skip(tag[1], tag[0], DEPTH_MAX);
         end = reader.pos;
       }
-      // Charge the work budget for this scan, which is repeated for each level of nested groups.
+      // Count the search for this proto2 group's end tag against the work limit.
       spend((end - start) / 16);
       values.push(bytes.subarray(start, end));
     } else if (wireType === field.wireType) values.push(reader[field.scalar]());

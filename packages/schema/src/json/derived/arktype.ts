@@ -38,7 +38,7 @@ export const ARKTYPE_OPTIONS: Record<string, unknown> = { fallback };
 export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
   fallback: {
     ...fallback,
-    /** For tuples like [...string[], number], which JSON Schema lacks: allows either type for each rest item. */
+    /** JSON Schema cannot express the tuple `[...string[], number]`, so describe it as `(string | number)[]`. */
     arrayPostfix({ base, elements }: { base: JsonObject; elements: JsonObject[] }): JsonObject {
       const rest = 'additionalItems' in base ? 'additionalItems' : 'items';
       base[rest] = { anyOf: [base[rest] ?? {}, ...elements] };
@@ -65,7 +65,7 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
   const { in: input } = type;
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));
   const structures = input.select('structure');
-  // Defaults are read from the whole type, because `type.in` has none.
+  // Read the defaults from the full ArkType type, because its input type (`type.in`) omits them.
   const defaulted = type.select('structure');
   for (const { raw, pattern, properties } of nodes) {
     const keyword = pattern && keywords.get(pattern.source);
@@ -74,8 +74,8 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
       props.length === properties.size && props.every(({ key }) => properties.has(key));
     const alike = defaulted.filter(isThis).flatMap(({ props }) => props);
     for (const key of properties.keys()) {
-      // Several ArkType objects may have the same property names as this schema. We cannot tell
-      // which is the right one, so use the property's default only if they all have the same.
+      // We match this JSON Schema object to its ArkType definition by property names, so several
+      // definitions may match. Use the property's default only if they all agree on it.
       const defaults = new Set(
         alike.filter((each) => each.key === key).map((each) => each.default),
       );
@@ -83,8 +83,9 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
     }
     for (const { props } of structures.filter(isThis)) {
       for (const { key, required, value } of props) {
-        // ArkType keeps internal copies of union branches, in which the discriminator accepts
-        // anything, even a symbol. Such a copy must not make the property optional.
+        // A property that accepts `undefined` becomes optional. But ignore ArkType's internal
+        // copies of union branches, where the discriminator accepts anything. We detect those
+        // copies by testing whether the property accepts a symbol.
         const { types, values, inPlace } = properties.get(key) ?? ANY;
         const isCopy =
           allows(value, Symbol.iterator) && (types !== ALL_TYPES || values || inPlace[0]);

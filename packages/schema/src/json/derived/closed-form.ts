@@ -1,6 +1,7 @@
 /**
- * Closes the objects of a library's JSON Schema, because only closed objects can gain an optional
- * property compatibly. Intersections are merged first, as their parts cannot be closed one by one.
+ * Adds `additionalProperties: false` to the objects of a generated JSON Schema. Without it, adding
+ * an optional property would be incompatible, as old records might use that name with another type.
+ * The objects of an `allOf` are merged first, or each would forbid the other's properties.
  */
 import { exactJsonText, isJsonObject } from '../../exact-json.ts';
 import type { Json, JsonObject } from '../../exact-json.ts';
@@ -8,16 +9,17 @@ import { Budget, BudgetError } from '../budget.ts';
 import { NEVER, TYPES, conjunctsOf } from '../node.ts';
 import type { Node } from '../node.ts';
 
-/** Matches the keywords that constrain an object. A library's other keywords are annotations or references. */
+/** Matches the JSON Schema keywords that restrict which objects are valid, unlike `title` or `description`. */
 const RULE =
   /^(type|const|enum|required|not|if|anyOf|oneOf|propertyNames|dependencies|\w*[pP]roperties)$/;
 const MERGEABLE = ['type', 'properties', 'required', 'additionalProperties'];
 
-/** Adds `additionalProperties: false` to a schema's objects. Only the result's `raw` JSON has the change. */
+/** Adds `additionalProperties: false` to a schema's objects. The changed JSON is in the returned node's `raw`. */
 export function closedForm(text: string, compile: (text: string) => Node): Node {
   const given = compile(text);
   for (const { raw } of reachable([given])) {
-    // Drop defaults: a computed one, such as the time, would make a new version at every start.
+    // Remove defaults. One like `Date.now()` would change the schema's text, and so register a new
+    // schema version, each time the application starts.
     delete raw['default'];
     const { anyOf } = raw;
     const possible = Array.isArray(anyOf) ? anyOf.filter((each) => !isNever(each)) : [];
@@ -28,7 +30,7 @@ export function closedForm(text: string, compile: (text: string) => Node): Node 
   return root;
 }
 
-/** Finds the object schemas that can safely get `additionalProperties: false`, as no other schema extends them. */
+/** Finds the objects that can get `additionalProperties: false`: those not combined with others, as by `allOf`. */
 export function closableObjects(root: Node): Node[] {
   const all = [...reachable([root])];
   const isShared = (node: Node): boolean =>

@@ -5,7 +5,10 @@ import { same } from '../same.ts';
 import { addNote } from './notes.ts';
 
 const PRESENT_MS = 5_000;
-/** A time that is surely past. Lower values skip the call to `Date.now()`, which our simulation tests forbid. */
+/**
+ * A default earlier than this date cannot be the current time, so it is not compared with
+ * `Date.now()`. That matters in our simulation tests, which forbid reading the real clock.
+ */
 const PAST_MS = Date.UTC(2025, 0);
 
 /** Marks the property `name` as computed if its default `make` is a function that varies or returns the time. */

@@ -13,7 +13,7 @@ const TIMES = [
   ':00',
   ...Array.from({ length: 12 }, (_, at) => `:00.${'0'.repeat(at + 1)}`),
 ].map((seconds) => `10:00${seconds}`);
-/** Test strings for each zod format. Those that its regex accepts reveal its options, such as the precision. */
+/** Sample strings for zod's formats. We compare two regexes for one format by the samples that each accepts. */
 const SAMPLES = new Map([
   ['z.time', TIMES],
   [
@@ -27,9 +27,9 @@ const SAMPLES = new Map([
 ]);
 
 /**
- * Returns the reader without the constraints that differ from the writer's only because of the
- * schema library's version. `lacksNotes` says that one of them is from an older SDK, which wrote no
- * `relevo:` annotations.
+ * Different versions of a library such as zod generate different JSON Schemas from the same code.
+ * This copies `reader` without the constraints that differ from the writer's only for that reason.
+ * `lacksNotes` is true if either schema is from an older SDK that wrote no `relevo:` annotations.
  */
 export function withoutDrift(
   reader: Node,

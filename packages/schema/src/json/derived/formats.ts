@@ -4,9 +4,9 @@ import type { Node } from '../node.ts';
 import { notesOf } from './notes.ts';
 
 /**
- * Recognizes a format by its pattern's hash, for schemas without a `relevo:format` note. It covers
- * zod 4.2 to 4.6, Valibot 1.2 and 1.6, and ArkType 2.1 and 3.0. Later versions need no entry,
- * because their schemas have the note.
+ * The hashes of the regexes that zod 4.2 to 4.6, Valibot 1.2 and 1.6, and ArkType 2.1 and 3.0
+ * generate for each string format. They identify the format in old schemas. New schemas name it in
+ * a `relevo:format` annotation, so later library versions need no entry here.
  */
 const DIGESTS = Object.entries({
   'z.email': '1ybx6yr1xtv66 3ccb7e89j3eg3',
@@ -52,7 +52,7 @@ const DIGESTS = Object.entries({
   'string.integer': '2yob2z5s8bue 2mdhdmpeb6wv6',
   'string.creditCard': '1drin8svwx8ft 152xg47jm6qbe',
 });
-/** Zod's `datetime` has a pattern for each choice of options, so it is known by its beginning. */
+/** Matches the start of the regex that zod generates for `datetime`. The rest varies with the user's options. */
 const DATETIME = /^\^\(\?:\(\?:\\d\\d\[2468\]\[048\]\|[^T]{150,250}T\(\?:\(\?:\[01\]/;
 const TIME = '^(?:[01]\\d|2[0-3]):[0-5]\\d(?::[0-5]\\d(?:\\.\\d+)?)?$';
 

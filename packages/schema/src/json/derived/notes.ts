@@ -1,7 +1,7 @@
 /**
- * Notes say what JSON Schema cannot say about a definition of zod, Valibot or ArkType. They are
- * words such as `relevo:format=z.email` in `$comment`, because strict validators refuse unknown
- * keywords. Registered schemas hold them, so their meanings must not change.
+ * Reads and writes "notes": annotations such as `relevo:format=z.email`, which record facts about a
+ * zod, Valibot or ArkType schema that JSON Schema cannot express. They go in `$comment`, because
+ * strict validators reject unknown keywords. Registries store them, so never change their meaning.
  */
 import type { JsonObject } from '../../exact-json.ts';
 
@@ -14,13 +14,13 @@ type Note =
   | 'format'
   /** Names a JSON Schema keyword that is generated differently depending on the schema library's version. */
   | 'varies'
-  /** A property that must be set to `undefined` before parsing if the record lacks it. */
+  /** Names a required property that may be `undefined`. JSON omits it, so consumers add it back before parsing. */
   | 'undefined'
   /** Names a property whose default differs at each parse, such as `Date.now()`, so records must include it. */
   | 'computed'
   /** Marks a union branch that the user declared as a strict object, which rejects unknown properties. */
   | 'strict'
-  /** Names a keyword that the schema library checks differently from JSON Schema, as by counting an emoji twice. */
+  /** Names a keyword that the schema library checks its own way: for its `minLength`, an emoji is two characters. */
   | 'inexact';
 
 const INEXACT_KEYWORDS_MAX = 8;
@@ -41,7 +41,7 @@ export function notesOf(schema: JsonObject, note: Note): readonly string[] {
   return notes.get(note) ?? [];
 }
 
-/** Lets a record lack a property whose value may be `undefined`, which JSON cannot hold. */
+/** Makes a property that accepts `undefined` optional in the JSON Schema, because JSON omits such values. */
 export function allowUndefined(object: JsonObject, name: string): void {
   const { required } = object;
   if (Array.isArray(required)) object['required'] = required.filter((each) => each !== name);

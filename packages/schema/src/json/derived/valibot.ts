@@ -22,7 +22,7 @@ type Override<Name extends string> = Record<Name, Valibot> & {
 };
 
 export const VALIBOT_OPTIONS: Record<string, unknown> = {
-  /** Adjusts an action's pattern. An action without a keyword, such as `check`, runs only in the client. */
+  /** Adjusts the JSON Schema `pattern` that Valibot generates for a regex-based check, such as `v.ulid()`. */
   overrideAction({ valibotAction, jsonSchema: json }: Override<'valibotAction'>): JsonObject {
     const { type, requirement } = valibotAction;
     if (!types.isRegExp(requirement) || json['pattern'] !== requirement.source) return json;

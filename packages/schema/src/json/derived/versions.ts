@@ -67,13 +67,12 @@ const seemsDerived = (root: Node): boolean =>
   root.raw['$schema'] === 'http://json-schema.org/draft-07/schema#' &&
   closableObjects(root).length === 0;
 
-/** Adds `additionalProperties: false` where older Relevo SDKs left it out, namely in some intersections. */
+/** Adds `additionalProperties: false` to the objects in `allOf` intersections, which older Relevo SDKs skipped. */
 const reclosed = ({ raw }: Node): Node | undefined =>
   unlessInvalid(() => rootOf(exactJsonText(closedForm(exactJsonText(raw), rootOf).raw)));
 
 const rootOf = (text: string): Node => compile({ text, imports: [] }, { compilePattern }).root;
 
-/** Returns the result of `make`, or undefined if it throws a `SchemaError`. */
 function unlessInvalid(make: () => Node): Node | undefined {
   try {
     return make();

@@ -1,4 +1,4 @@
-/** Corrects zod's JSON Schema where it says other things than the definition, or depends on zod's version. */
+/** Corrects the JSON Schema that zod generates, where it is inaccurate or differs between zod versions. */
 import { types } from 'node:util';
 import { isJsonObject } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
@@ -8,7 +8,7 @@ import { noteDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { ASYNC, notJson } from './refusals.ts';
 
-/** A type or a check, as zod shows it to the authors of libraries. */
+/** The internals of a zod type such as `z.string()`, or of a check such as `.min(1)`. */
 interface Zod {
   readonly _zod: {
     readonly def: Definition;
@@ -91,8 +91,9 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
       addNote(holder, 'varies', 'pattern');
     }
     if (/^(regex|includes|starts_with|ends_with)$/.test(format)) continue;
-    // Rebuild the check with zod's default pattern. If the user's pattern differs, do not label it
-    // as a standard format, or a change to it would pass the compatibility check.
+    // Detect a custom regex, as in `z.email({ pattern })`, by comparing it with zod's default. A
+    // custom regex must not be labelled as a standard format: the compatibility check treats
+    // regexes with the same label as equal, and would miss a change to it.
     const usual = new constr({
       ...def,
       pattern: undefined,
@@ -105,7 +106,7 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
   }
 }
 
-/** Restores what zod before 4.6 omits: the bounds that come before `int()`, and all divisors but the first. */
+/** Adds constraints that zod before 4.6 omits: a `min` or `max` before `int()`, and repeated `multipleOf` calls. */
 function stateBounds(checks: readonly Zod[], json: JsonObject): void {
   const all = checks.map(({ _zod }) => _zod.def);
   const lastFormat = all.findLastIndex(({ check }) => check === 'number_format');

@@ -24,7 +24,7 @@ export type Shape =
 /** An object, record, array or tuple. */
 interface Container {
   readonly kind: 'container';
-  /** The property names or indexes whose schemas run even if the value lacks them, so that defaults apply. */
+  /** The property names or tuple indexes to visit even if a value lacks them, as they may have defaults. */
   readonly declared: Path;
   readonly at: (step: Step) => Part | undefined;
 }
@@ -46,7 +46,7 @@ export const INVALID: unique symbol = Symbol('invalid');
 
 interface PartOptions {
   readonly run: (value: unknown) => unknown;
-  /** Returns the part's structure. It is called lazily, because a schema can contain itself. */
+  /** Returns the subschema's kind and children. It is a function, because a recursive schema contains itself. */
   readonly shape: () => Shape;
   /** Converts a parsed value back to its input, for two-way transforms such as `z.codec`. */
   readonly reverse?: (output: unknown) => unknown;
@@ -64,12 +64,12 @@ export class Part {
     return (this.#shape ??= this.#options.shape());
   }
 
-  /** Parses a value with this part of the schema. Returns the output, or `INVALID`. */
+  /** Parses a value with just this subschema. Returns the parsed value, or `INVALID` if it is rejected. */
   run(value: unknown): unknown {
     return attempt(this.#options.run, value);
   }
 
-  /** Finds JSON that parses to `output`, or `INVALID`. Tries `output`, a codec's encoding of it, and its JSON form. */
+  /** The inverse of parsing: finds JSON that this subschema parses to `output`. Returns `INVALID` if it finds none. */
   inputFor(output: unknown): unknown {
     for (const convert of [() => output, this.#options.reverse, asJson]) {
       const input = convert && attempt(convert, output);
@@ -93,7 +93,7 @@ export function cachedParts<Node extends object>(
   };
 }
 
-/** Replaces the members of an object or array. It returns the value itself if none has changed. */
+/** Maps the properties of an object or the items of an array. If none changes, returns the original, not a copy. */
 export function mapMembers(
   { declared, at }: Container,
   value: unknown,

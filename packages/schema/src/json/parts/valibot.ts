@@ -8,7 +8,7 @@ interface Dataset {
   readonly issues?: unknown;
 }
 
-/** A schema or an action. Each type has only some of these fields. */
+/** The internals of a Valibot schema, or of a pipe action such as `v.trim()`. Each has only some of these fields. */
 interface ValibotNode extends Partial<Record<'wrapped' | 'rest' | 'item' | 'value', ValibotNode>> {
   readonly kind: string;
   readonly type: string;
@@ -31,7 +31,10 @@ const INTERCEPTED: Record<string, readonly unknown[]> = {
 };
 const MAY_BE_ABSENT = ['optional', 'exact_optional', 'nullish'];
 
-/** Recovers the Valibot schema that `toStandardJsonSchema` has wrapped, via the JSON Schema converter's callbacks. */
+/**
+ * Returns the structure of a Valibot schema. `toStandardJsonSchema` hides the original schema, so
+ * we run its converter to JSON Schema, which passes the original to our callbacks.
+ */
 export function valibotPart({ '~standard': standard }: StandardSchema): Part {
   let items: ValibotNode[] = [];
   const onSchema = (seen: { valibotSchema: ValibotNode }): void => {

@@ -37,7 +37,7 @@ export const zodPart: (node: ZodNode) => Part = cachedParts((node) => {
     reverse: (output: unknown) => node.encode(output),
   };
   const { type, checks = [] } = node._zod.def;
-  // Records and overwrites count as transforms, as they can change keys or an array's order.
+  // Treat `z.record` and `.overwrite()` as transforms: they can rename keys or reorder an array.
   const rewrites = type === 'record' || checks.some(({ _zod }) => _zod.def.check === 'overwrite');
   return rewrites && type !== 'string'
     ? { ...options, shape: () => ({ kind: 'pipe', inner: new Part(options) }) }
@@ -99,7 +99,7 @@ function shapeOf(node: ZodNode): Shape {
         intercepts: (value) => value === null,
       };
     case 'optional': {
-      // Ask zod, because `z.string().default('x').optional()` still turns undefined into 'x'.
+      // Test whether a missing value stays missing. With `.default('x').optional()`, it does not.
       const staysAbsent = zodPart(node).run(undefined) === undefined;
       const intercepts = (value: unknown): boolean => staysAbsent && value === undefined;
       return { kind: 'wrapper', inner: zodPart(def.innerType), intercepts };
