@@ -1,4 +1,4 @@
-/** The types that flow through a chain of steps. `topology/builder.ts` implements them. docs/streams.md is the manual. */
+/** The public types of the fluent API, such as `Stream` and `Table`. `topology/builder.ts` implements them. */
 import type { Buffer } from 'node:buffer';
 import type { RecordHeaders, RetryOptions, Topic } from '@relevo/client';
 import type { Duration } from './durations.ts';
@@ -45,9 +45,9 @@ export interface SourceOptions<Value> {
   /** The deserializer for values. Default: JSON, whose type is not checked. */
   readonly value?: Deserializer<Value | null>;
   /**
-   * The serializer for these values in state stores and repartition topics. Default: a class
-   * instance is stored as the bytes of its input record, if the `value` deserializer is
-   * synchronous.
+   * The serializer for the topic's values in state stores and repartition topics. Default: a value
+   * with class instances is stored as its original record bytes, and is deserialized again when it
+   * is read. That works only if the `value` deserializer is synchronous.
    */
   readonly storedAs?: StateSerializer<Value>;
   /** When the event happened, in ms since 1970 UTC. Default: the record's timestamp. */
@@ -73,10 +73,10 @@ export type GlobalTableOptions<Value> = Omit<TableOptions<Value>, 'timestamp' | 
 /** The options for a topic from `defineTopic`, which has its own serializers. */
 export type WithoutSerializers<Options> = Omit<Options, 'key' | 'value'>;
 
-/** A defined topic that accepts these keys and values. */
+/** A topic from `defineTopic` to which keys of type `Key` and values of type `Value` can be written. */
 type Accepting<Key, Value> = Topic<unknown, unknown, Key, Value>;
 
-/** How `to` writes records. `Deleted` is the value that the functions get for a table's deleted row. */
+/** The options of `.to(topic)`. `Deleted` is the type of the value that callbacks get for a deleted table row. */
 export interface SinkOptions<Value, Key, Deleted = null> {
   /** The serializer for keys. Default: UTF-8 text. */
   readonly key?: {
@@ -118,7 +118,7 @@ type SameKeys<Left, Right> = [NonNullable<Left>] extends [Right]
     ? unknown
     : { readonly 'the keys of a join must have the same type': Left };
 
-/** The forms of a stream's `join` and `leftJoin`. */
+/** The overloads of a stream's `join` and `leftJoin` methods. */
 interface Join<Value, Key extends string | null, Missing, ResultKey extends string | null> {
   /** Joins each record with the table's row for its key. `name` names the repartition topic, if one is needed. */
   <Row, RowKey extends string, Result>(
@@ -161,8 +161,9 @@ export interface Stream<out Value, out Key extends string | null = string | null
   /** Passes each record on as it is. After a failure, the function may see a record again. */
   peek(look: Handler<Value, Key, void>): Stream<Value, Key>;
   /**
-   * Sets the serializer for these values in repartition topics, `toTable`, `reduce` and joins,
-   * until they are mapped.
+   * Sets the serializer with which later steps keep this stream's values in repartition topics and
+   * in the stores of `toTable`, `reduce` and joins. It applies until a step such as `map` replaces
+   * the values.
    */
   storedAs(serializer: StateSerializer<Value>): Stream<Value, Key>;
   flatMap<Result>(map: Handler<Value, Key, Iterable<Result>>): Stream<Result, Key>;
@@ -190,12 +191,12 @@ export interface Stream<out Value, out Key extends string | null = string | null
     window: JoinWindow,
     join: (value: Value | undefined, other: Other | undefined) => Result,
   ): Stream<Result, Key | OtherKey>;
-  /** A step with state and timers for each key. */
+  /** Runs your own handler for each record. The handler can keep state and set timers for the record's key. */
   process<State, Result>(
     name: string,
     processor: KeyedProcessor<Value, NonNullable<Key>, State, Result>,
   ): Stream<Result, NonNullable<Key>> & Queryable<KeyValueStore<State, NonNullable<Key>>>;
-  /** The last value of each key; null deletes it. */
+  /** Turns the stream into a table of each key's latest value. A null value deletes the key's row. */
   toTable(name: string): StoredTable<NonNullable<Value>, NonNullable<Key>>;
   to(
     topic: Accepting<NonNullable<Key>, Value>,
@@ -211,7 +212,7 @@ export interface Stream<out Value, out Key extends string | null = string | null
   to(topic: string, options?: SinkOptions<Value, Key, never>): void;
 }
 
-/** A table with one row per key. Its functions can run again at each lookup, so they get only the row and its key. */
+/** A table with one row per key. Its `map`, `filter` and join callbacks may run again whenever a row is looked up. */
 export interface Table<out Value, out Key extends string = string> {
   map<Result>(
     map: (value: Value, row: { readonly key: Key }) => Result,
@@ -222,7 +223,7 @@ export interface Table<out Value, out Key extends string = string> {
   readonly outerJoin: TableJoin<Value | undefined, Key, undefined>;
   /** Returns the stream of the table's changes. A null value means that the row was deleted. */
   toStream(): Stream<Value | null, Key>;
-  /** A deleted row is written as null, so the definition must allow tombstones. */
+  /** Writes the table's changes to a topic. The topic must allow tombstones, as a deleted row is written as null. */
   to(
     topic: Accepting<Key, Value | null>,
     options?: WithoutSerializers<SinkOptions<Value, Key>>,
@@ -293,7 +294,7 @@ export interface Windowed<Value, Key = string> {
   readonly key: Key;
   /** The start of the window, in ms since 1970 UTC. */
   readonly start: number;
-  /** The first ms after the window; of a session, the last timestamp in it. */
+  /** The window's end in ms since 1970 UTC, exclusive. For a session, it is the last record's timestamp. */
   readonly end: number;
   readonly value: Value;
 }
@@ -313,7 +314,7 @@ export interface KeyedStep<Key, State, Result> extends RecordInfo<Key> {
   /** The key's state, which is stored when the call returns. Undefined means that it has none. */
   state: State | undefined;
   emit(value: Result): void;
-  /** Calls `onTimer` when all partitions have reached this time. A key has one timer for each time. */
+  /** Calls `onTimer` for this key once event time reaches `timeMs`. Setting the same time twice makes one timer. */
   setTimer(timeMs: number): void;
   clearTimer(timeMs: number): void;
 }

@@ -37,7 +37,7 @@ export const streams = (options: StreamsOptions): StreamsApp => new StreamsApp(o
 
 export class StreamsApp {
   readonly id: string;
-  /** Queries committed state. */
+  /** Opens a state store for queries, which see only committed data. */
   readonly store: OpenStore;
   readonly #graph: Graph;
   readonly #unregister: (() => void)[] = [];
@@ -169,7 +169,7 @@ export class StreamsApp {
     this.#isClosed = true;
     this.#closing.abort();
     await this.#instance?.close();
-    // `run` reports the error.
+    // Ignore a failure here, because the caller of `run` already gets it.
     await this.#running?.catch(() => undefined);
   }
 

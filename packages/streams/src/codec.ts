@@ -1,6 +1,6 @@
 /**
- * Applies the user's serializers to values in state stores and repartition topics (`pack` and
- * `unpack`). Their output is tagged, so that values stored before a serializer was set stay
+ * Applies the user's serializers to values in state stores and repartition topics. Serialized
+ * values are marked as such, so that values stored before the user added a serializer stay
  * readable.
  */
 import { Buffer } from 'node:buffer';
@@ -14,7 +14,7 @@ import { Serialized, hasInstances, isThenable } from './values.ts';
 export type Codec =
   /** A serializer from `storedAs`, which is used for every value. */
   | { readonly kind: 'storedAs'; readonly serializer: StateSerializer<unknown> }
-  /** The input topic's deserializer. A value with class instances is stored as its original bytes, and reparsed. */
+  /** Stores a value as the bytes of its input record, and reads it back with the input topic's deserializer. */
   | {
       readonly kind: 'source';
       readonly serializer: NonNullable<SourceOptions<unknown>['value']>;
@@ -22,7 +22,7 @@ export type Codec =
     }
   | undefined;
 
-/** A store's serializer is missing or unsuitable. No record is at fault, so `onError` does not apply. */
+/** Thrown if a state store's serializer is missing or unusable. It stops the application, whatever `onError` says. */
 export class CodecError extends TypeError {}
 
 const sourceBytes = new WeakMap<object, Buffer>();
@@ -32,7 +32,7 @@ export function rememberBytes(value: unknown, bytes: Buffer): void {
   if (hasInstances(value)) sourceBytes.set(value, bytes);
 }
 
-/** Remembers the record bytes from which an object was deserialized, even if it is a plain object. */
+/** Remembers the record bytes from which an object was deserialized, so that state stores can save those bytes. */
 export function keepBytes(value: unknown, bytes: Buffer): void {
   if (typeof value === 'object' && value !== null) sourceBytes.set(value, bytes);
 }
@@ -60,13 +60,13 @@ export function unpack(codec: Codec, stored: unknown): unknown {
 
 type Carried = { readonly value: unknown; readonly read?: Readings | undefined };
 
-/** Returns the event's value as it was before the topic's schema transformed it, or else the value itself. */
+/** Returns the event's original JSON if the input topic's schema transformed it. Otherwise returns its value. */
 export function unconverted({ value, read }: Carried): unknown {
   const reading = readingOf(value) ?? read?.value;
   return reading?.isConverted && Object.is(reading.output, value) ? reading.input : (value ?? null);
 }
 
-/** Prepares an event's value for storing. A primitive that the topic's schema transformed is stored untransformed. */
+/** Prepares an event's value for storing. If a schema turned the value 500 (cents) into 5, the 500 is stored. */
 export function packEvent(codec: Codec, event: Carried): unknown {
   const { value } = event;
   const isScalar = codec?.kind === 'source' && typeof value !== 'object' && event.read?.value;
@@ -74,7 +74,7 @@ export function packEvent(codec: Codec, event: Carried): unknown {
   return new Serialized(Buffer.from(JSON.stringify(unconverted(event))).toString('base64'));
 }
 
-/** Returns the schema transforms that were applied when `unpack` turned `stored` into `value`. */
+/** For a value read back from storage, returns how it looked before and after its topic's schema transformed it. */
 export function readingsIn(codec: Codec, stored: unknown, value: unknown): Readings | undefined {
   if (typeof value === 'object') return readingOf(value) && { value: readingOf(value) };
   if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof Serialized)) return undefined;

@@ -1,8 +1,8 @@
 /**
  * Finds out whether the user's code copied an output field from its input, or set it to a constant.
- * Say the input's schema converts cents to euros, and 500 is both read and written. A copied 500
- * must be converted back to cents, but a constant fee of 500 must not. To tell which it is, the
- * user's functions run again with the converted fields boxed, as in `Object(500)`.
+ * Say a topic stores cents, and its schema gives the user's code euros. An amount copied to the
+ * output must be converted back to cents, but a constant that happens to be equal must not. To tell
+ * which it is, we run the user's functions again on an altered input, and see if the field changes.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { memberOf, readingOf } from '@relevo/client/internal';
@@ -13,23 +13,23 @@ import { isPlain } from './values.ts';
 
 type Step = (value: unknown) => unknown;
 
-/** Records the steps that turned the input record's value into `result`, so that they can be run again. */
+/** The user's functions (`steps`) that turned a record's value into `result`, kept so that they can be rerun. */
 interface Derivation extends Readings {
   readonly result?: unknown;
   readonly steps?: readonly Step[];
 }
 
-/** Applies a synchronous step to the event's value, and returns the new event. */
+/** Returns a copy of the event whose value is `step(event.value)`. */
 export const mapped = (event: Event, step: Step): Event => derived(event, step, step(event.value));
 
-/** Returns the event with the value `result`, and remembers the function `step` that computed it, for a rerun. */
+/** Returns a copy of the event with the value `result`. `step` is the user's function that computed `result`. */
 export function derived(event: Event, step: Step, result: unknown): Event {
   const next = remade(event, result);
   const read: Derivation | undefined = event.read;
   const reading = read?.value;
   if (!read || !reading?.keepsType || readingOf(result)) return next;
   const isContinued = read.steps !== undefined && isDeepStrictEqual(event.value, read.result);
-  // A step that is not in `read.steps` has changed the value, so replaying them would be wrong.
+  // If a function that we did not record has changed the value, we cannot rerun the computation.
   if (!isContinued && !isDeepStrictEqual(event.value, reading.output)) return next;
   const steps = isContinued ? [...read.steps, step] : [step];
   const isConstant: Readings['isConstant'] = (value, path) =>
@@ -50,9 +50,8 @@ function staysTheSame(
       mayHideCopy = true;
       return field;
     };
-    // Box the field, so that we can recognize it in the output. A boxed integer n evaluates to n +
-    // 1, so that values computed from it change too, while most comparisons still give the same
-    // answer.
+    // Wrap the primitive in an object, so that we can recognize it if the user's code copies it. In
+    // arithmetic, a wrapped integer is one too high, so that values computed from it change too.
     return Object.defineProperties(Object(field), {
       [Symbol.toPrimitive]: {
         value: Number.isSafeInteger(field) ? () => Number(field) + 1 : unwrap,
@@ -63,21 +62,24 @@ function staysTheSame(
   };
   const run = (start: unknown): unknown => steps.reduce((value, step) => step(value), start);
   try {
-    // The result is a constant if changing the input does not change it. Try both directions,
-    // because something like `Math.min(x, 500)` reacts to only one.
+    // The user's code returns a constant if a different input gives the same result. Try both a
+    // lower and a higher input, because `Math.min(x, 500)` at 500 changes only for the lower one.
     if (typeof output === 'number' && typeof result === 'number')
       return [output - 1, output + 1].every((other) => other !== output && run(other) === result);
     const again = run(wrapped(output, input, wrap));
     const [first, second] = [result, again].map((value) => path.reduce(memberOf, value));
-    // A field copied from the input is now a boxed object, so only constants are still equal.
+    // The field is a constant if rerunning the user's code on an altered input did not change it.
     return !mayHideCopy && isDeepStrictEqual(first, second);
   } catch {
-    // The user's code threw on our modified input, so assume that the field is not a constant.
+    // The user's code threw when rerun on an altered input, so assume the field is not a constant.
     return false;
   }
 }
 
-/** Copies `output`, and applies `wrap` to each field that the schema changed within its type (cents to euros). */
+/**
+ * Deep-copies `output`, which a schema has parsed from the JSON `input`. It applies `wrap` to each
+ * field that has the same type in both but a different value, such as 500 (cents) and 5 (euros).
+ */
 function wrapped(output: unknown, input: unknown, wrap: Step): unknown {
   if (typeof output !== typeof input || output === input || output === null) return output;
   if (typeof output !== 'object') return wrap(output);

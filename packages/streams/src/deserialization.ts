@@ -1,4 +1,4 @@
-/** Turns the bytes of an input record into its key and value. Only an asynchronous serializer costs a promise. */
+/** Deserializes the key and value of an input record. It is synchronous, unless the user's deserializer is async. */
 import type { Buffer } from 'node:buffer';
 import type { Readings } from '@relevo/client/internal';
 import type { RecordInfo, SourceOptions } from './api.ts';
@@ -42,7 +42,7 @@ export class PartitionDeserializer {
   readonly #serializers: Serializers;
   readonly #task: TaskContext;
   readonly #warn: Warn;
-  /** The asynchronous calls by offset. Once a call ends, its entry is a function that returns or throws. */
+  /** The outcomes of async deserializer calls, by record offset. An entry is undefined while its call is running. */
   readonly #calls = new Map<number, (() => Fields) | undefined>();
 
   constructor(serializers: Serializers, task: TaskContext, warn: Warn) {

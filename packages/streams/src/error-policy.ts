@@ -28,7 +28,7 @@ export class Failure {
     this.#cause = cause;
   }
 
-  /** Returns how the application goes on, or the error with which it stops. */
+  /** Applies the `onError` option. Returns 'skip', a dead-letter topic, or the error that stops the application. */
   decide({ onError, deadLetterTopics }: Settings): Exclude<ErrorPolicy, 'stop'> | RelevoError {
     if (this.#cause instanceof CodecError) return this.fatal('onError does not apply to this');
     if (onError === 'stop')

@@ -6,7 +6,7 @@
 import { emitWarning } from '@relevo/client/internal';
 import type { Settings } from './options.ts';
 
-/** How many sets of property names are remembered. Keys that are used as maps could have any number of them. */
+/** The most distinct sets of property names to remember from JSON record keys. It bounds the memory used. */
 const ORDERS_MAX = 1_000;
 /** For each application, the order in which each set of property names was first seen. */
 const applications = new WeakMap<Settings, Map<string, string> | 'warned'>();

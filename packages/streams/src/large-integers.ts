@@ -1,4 +1,4 @@
-/** Integers in JSON that a number cannot hold, such as ids of 64 bits. `JSON.parse` rounds them without a word. */
+/** Handles JSON integers that `JSON.parse` would silently round, such as 64-bit ids. */
 import type { Buffer } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
 import { jsonTextOf } from './record-text.ts';
@@ -6,7 +6,7 @@ import { outputOf } from './output-format.ts';
 
 const LARGE_DIGITS_MIN = 16;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** A prefix that disguises bigints as strings, so that `JSON.parse` and `JSON.stringify` keep all their digits. */
+/** Bigints pass through `JSON.parse` and `JSON.stringify` as strings. This random prefix identifies those strings. */
 const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, 'g');
 
@@ -24,7 +24,7 @@ export function bigintJson<Value>(): {
   };
 }
 
-/** Whether this valid JSON has an integer that would be written with other digits after `JSON.parse`. */
+/** Whether the JSON text has an integer so large that `JSON.parse` would change its digits. */
 export const losesDigits = (json: string): boolean =>
   hasManyDigits(json) &&
   (json.match(STRING_OR_NUMBER) ?? []).some(
@@ -47,7 +47,7 @@ function parseWithBigints(json: string): unknown {
 const isLarge = (token: string): boolean =>
   /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token));
 
-/** Whether the text has 16 digits in a row. It runs for each record, so it scans runs backwards and skips ahead. */
+/** Whether the text has 16 digits in a row. For speed, it tests only every 16th character until it finds a digit. */
 function hasManyDigits(text: string): boolean {
   let digits = 0;
   for (let at = LARGE_DIGITS_MIN - 1; at < text.length && digits < LARGE_DIGITS_MIN;) {

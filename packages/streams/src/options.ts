@@ -6,7 +6,7 @@ import type { Duration } from './durations.ts';
 
 export type ErrorPolicy = 'stop' | 'skip' | { readonly deadLetterTopic: string };
 
-/** What a step got when it failed. If a record cannot be deserialized, `value` is its bytes. */
+/** The record that a processing step failed on. If deserializing it failed, `value` holds the raw bytes. */
 export interface FailedRecord extends RecordInfo {
   /** The name of the step's store, or else the step's kind: `read`, `map`, `mapAsync`, `write`, … */
   readonly step: string;
@@ -26,7 +26,7 @@ export interface StreamsOptions {
   readonly deadLetterTopics?: readonly string[];
   /** What to do if records of a topic that feeds a store were deleted before they were read. Default: stop. */
   readonly onExpired?: 'stop' | 'skip';
-  /** Continues after a failover or restore that left the topics inconsistent. The startup error gives the value. */
+  /** To run although a failover or restore left the topics inconsistent, set this to the id in the startup error. */
   readonly acceptFork?: string;
   /** With `memory`, each start reads the whole changelog. Default: disk, or memory where LevelDB cannot be loaded. */
   readonly state?: 'disk' | 'memory';
@@ -46,8 +46,8 @@ export interface StreamsOptions {
    */
   readonly lateness?: 'lenient' | 'plain';
   /**
-   * A timestamp more than this far in the future does not advance event time. With `lateness:
-   * 'lenient'`, neither does a single record that is this far ahead of the others. Default: 1 h.
+   * A timestamp more than this far in the future does not advance event time. If `lateness` is
+   * 'lenient', neither does a lone timestamp this far ahead of the other records. Default: 1 h.
    */
   readonly timeJumpMax?: Duration;
   /** How others reach this instance, for `locate`: for example `http://10.0.0.7:3000`. */

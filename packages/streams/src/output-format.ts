@@ -1,6 +1,6 @@
 /**
- * Values in the user's topics, without a serializer: bytes as they are, and all else as JSON. `JSON.stringify` alone would
- * write NaN as null, which deletes a row, and a set or a promise as `{}`.
+ * The default serializer for output topics. Bytes are written unchanged, and all other values as
+ * JSON. Plain `JSON.stringify` would silently lose data: it writes NaN as null, and a Set as `{}`.
  */
 import { Buffer } from 'node:buffer';
 import { inspect, types } from 'node:util';

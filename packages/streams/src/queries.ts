@@ -1,4 +1,4 @@
-/** Finds the committed state of a store, for `app.store` and the test driver. */
+/** Implements `app.store`, which lets the user query the committed contents of a state store. */
 import { RelevoError } from '@relevo/client';
 import { keyedPartition, unknownName } from '@relevo/client/internal';
 import type { KeyLocation, KeyValueStore, Queryable } from './api.ts';
@@ -14,7 +14,7 @@ import type { Plan, Stage } from './topology/plan.ts';
 export interface StoreHost {
   readonly plan: Plan;
   wallMs(): number;
-  /** The partitions of the stage that this instance has, also those that it is restoring. */
+  /** Returns the sub-topology's partitions that are assigned to this instance, including those still restoring. */
   partitionsOf(stage: Stage): readonly number[];
   /** Returns a partition's local store, or undefined if another instance has it or it is not restored yet. */
   currentStore(stage: Stage, changelog: string, partition: number): LocalStore | undefined;
@@ -22,7 +22,7 @@ export interface StoreHost {
   locate(stage: Stage, partition: number): Promise<KeyLocation>;
 }
 
-/** Gives read access to a store, by the step that has it or by its name. */
+/** Opens a state store for reading. Pass the store's name, or the table or aggregation that owns the store. */
 export interface OpenStore {
   <Store>(step: Queryable<Store>): Store;
   <Value = unknown>(name: string): KeyValueStore<Value>;

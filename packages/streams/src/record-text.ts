@@ -1,4 +1,4 @@
-/** The text of a record's key or value. */
+/** Decodes a record's key or value as UTF-8 text. */
 import { isUtf8 } from 'node:buffer';
 import type { Buffer } from 'node:buffer';
 

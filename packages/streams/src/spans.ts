@@ -1,6 +1,7 @@
 /**
- * The tracing of one task. Each record that it reads has a span, which ends when its last asynchronous step has. The parent
- * of an output is tracked here, because the active context may be that of whatever woke the task.
+ * Creates a tracing span for each record that a task reads, and ends it when the record's last
+ * async call is done. We track the current span ourselves, because the tracing library's active
+ * context may belong to unrelated code that woke the task.
  */
 import type { PreparedRecord, RecordSpan, TracedRecord, Tracing } from '@relevo/client/internal';
 
@@ -23,7 +24,7 @@ export class Spans {
     this.#runIn({ span: this.#tracing.begin(this.#group, record), holders: 1 }, work);
   }
 
-  /** Keeps the current span open across an async call. The returned function resumes work in it, and releases it. */
+  /** Keeps the current span open during an async call, until the returned function has run its callback. */
   hold(): ((work: () => void) => void) | undefined {
     const open = this.#current;
     if (open === undefined) return undefined;

@@ -1,4 +1,4 @@
-/** Reads of committed rows and windows, by key and by range. A scan is no snapshot: commits go on between its pages. */
+/** Queries state stores by key or by range. A range scan is not atomic: it may see commits made while it runs. */
 import { checkNames, invalid } from '@relevo/client/internal';
 import type {
   KeyBounds,

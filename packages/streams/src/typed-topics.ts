@@ -24,7 +24,7 @@ export const nameOf = (topic: string | Topic): string => (isTopic(topic) ? topic
 /** Whether the topic's keys are plain strings. Only then does hashing a key's text give its partition. */
 export const hasTextKeys = ({ key }: Topic): boolean => key.serializer === serializers.string;
 
-/** Decodes a record. Throws `SchemaPending`, or why the record is invalid. The test driver has no registry. */
+/** Decodes a record's key and value. Throws if they are invalid, or `SchemaPending` while a schema is being fetched. */
 export function decodeFields(
   topic: Topic,
   record: RecordBytes,

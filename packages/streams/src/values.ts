@@ -1,11 +1,11 @@
 /**
- * Encodes keys and values as text, for stores and repartition topics. A value is JSON if that is
- * lossless, and otherwise `!` followed by the output of the library devalue. Operators always get a
- * decoded copy, so they see the same value before and after a restart.
+ * Encodes keys and values as text, for state stores and repartition topics. A value is JSON if that
+ * is lossless, and otherwise `!` followed by the output of the library devalue. Operators always
+ * get a decoded copy, so they see the same value before and after a restart.
  *
- * If a topic's schema has transformed an object, its original JSON is stored too, so that an output
- * topic does not transform it again. Such a text begins with `! `. The originals are in an extra
- * last entry of devalue's array, which older releases ignore.
+ * If a topic's schema has transformed an object, say from cents to euros, the original JSON is
+ * stored too, so that it can later be written to an output topic. The text then begins with `! `,
+ * and the original is appended to the array that devalue produces, where older releases ignore it.
  */
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
@@ -64,15 +64,12 @@ export function isPlain(value: object): boolean {
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-/**
- * avsc, which the clients of schema registries use, makes a class for each record and each branch of a union. Their fields are
- * all their data, and avsc takes plain objects in their place.
- */
+/** Whether the Avro library avsc created this object. Its class instances can safely be stored as plain objects. */
 export const isAvroRecord = (value: unknown): boolean =>
   typeof value === 'object' &&
   typeof Reflect.get(Object(value?.constructor), 'type')?.fromBuffer === 'function';
 
-/** Whether the value contains an instance of a class that devalue does not know. */
+/** Whether the value contains an instance of a custom class, which state stores cannot serialize by themselves. */
 export function hasInstances(value: unknown): value is object {
   if (isJson(value)) return false;
   const parts = new Set([value]);

@@ -11,9 +11,9 @@ export interface LatenessOptions {
 }
 
 export interface WindowOptions extends LatenessOptions {
-  /** One result when the window closes, or one for each record. Default: final. */
+  /** `final` emits one result when the window closes. `running` emits an update for each record. Default: final. */
   readonly emit?: 'final' | 'running';
-  /** How long queries still find a window after it has closed, by the time of the records. Default: 0. */
+  /** How long a closed window can still be queried, measured in event time. Default: 0. */
   readonly retention?: Duration;
 }
 
@@ -47,7 +47,7 @@ export interface JoinWindow extends AnyWindow {
 
 const WINDOWS_PER_RECORD_MAX = 10_000;
 
-/** Windows that follow each other, aligned to 1970 UTC. */
+/** Defines fixed-size windows without gaps or overlaps. They start at multiples of `size` since 1970 UTC. */
 export function tumbling(size: Duration, options: WindowOptions = {}): TimeWindows {
   const sizeMs = msOf('the size of a window', size, 1);
   return {
@@ -59,7 +59,7 @@ export function tumbling(size: Duration, options: WindowOptions = {}): TimeWindo
   };
 }
 
-/** Windows that overlap: a new one starts `every` so often. */
+/** Defines overlapping windows of length `size`. `options.every` is the time between the starts of two windows. */
 export function hopping(
   size: Duration,
   options: WindowOptions & { readonly every: Duration },
@@ -82,7 +82,7 @@ export function session(gap: Duration, options: WindowOptions = {}): SessionWind
   return { kind: 'session', label: `session ${durationText(gapMs)}`, gapMs, ...checked(options) };
 }
 
-/** How far the other stream's record may be before or after this one's; both limits are included. */
+/** Defines a join window: how much earlier or later the other stream's record may be. Both limits are inclusive. */
 export function within(
   reach: Duration | { readonly before: Duration; readonly after: Duration },
   options: LatenessOptions = {},

@@ -9,7 +9,7 @@ import { Simulation } from './simulation.ts';
 /** One call of `send` or `advance`. */
 export interface Call {
   readonly records: readonly PreparedRecord[];
-  /** The clock after the call. */
+  /** The test driver's virtual time after this call of `send` or `advance`. */
   readonly wallMs: number;
 }
 

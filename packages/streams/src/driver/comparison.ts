@@ -11,7 +11,7 @@ export class Comparison {
   readonly #clean: Simulation;
   readonly #other: Simulation;
   readonly #hasSameClock: boolean;
-  /** How many records of each topic's list have already been compared. */
+  /** How many records of each topic have already been compared between the two test runs. */
   readonly #compared = new Map<readonly LoggedRecord[], number>();
   /** The contents of each state store at the last comparison, when both test runs still matched. */
   readonly #agreed = new Map<string, Map<string, string>>();
@@ -78,7 +78,7 @@ const shown = (record: LoggedRecord | undefined): string =>
     ? `${cut(String(record.value))} (key ${cut(String(record.key))}, timestamp ${record.timestamp})`
     : 'no record';
 
-/** Returns the first record that `others` lacks. Order is ignored, as steps with one output topic can interleave. */
+/** Returns the first of `records` that has no equal record in `others`, regardless of their order. */
 function firstNotIn(
   records: readonly LoggedRecord[],
   others: readonly LoggedRecord[],

@@ -55,7 +55,7 @@ export class Simulation implements TaskHost, StoreHost {
   readonly #slots: Slot[] = [];
   #startedMs: number;
   #wallMs: number;
-  /** The plan of the latest simulated process. It is built again after each fault. */
+  /** The topology for newly started tasks. It is rebuilt after each injected fault, as a new process would do. */
   #currentPlan: Plan;
   #woken = deferred<void>();
 
@@ -91,7 +91,7 @@ export class Simulation implements TaskHost, StoreHost {
     throw mistake('the topology does not come to rest; does it write to a topic that it reads?');
   }
 
-  /** Stops all tasks, and starts them at this time. They catch up at different speeds, as on several instances. */
+  /** Restarts all tasks with the clock at `wallMs`. They then run in random order, to mimic separate instances. */
   async restart(wallMs: number, choices: Faults): Promise<void> {
     const slots = this.#slots;
     for (const slot of slots) {
@@ -152,7 +152,7 @@ export class Simulation implements TaskHost, StoreHost {
     return { partition, isLocal: true, address: this.plan.graph.settings.address || undefined };
   }
 
-  /** Runs a task on the available records, and returns whether it committed. `unfetched` says how many to withhold. */
+  /** Runs a task, and returns whether it committed. `unfetched` says how many of the newest records to hide. */
   async #turn(slot: Slot, unfetched: (lag: number) => number = () => 0): Promise<boolean> {
     await this.#globals.catchUp();
     const { commits, recordsWritten } = this.counters;
@@ -269,7 +269,7 @@ export class Simulation implements TaskHost, StoreHost {
   }
 }
 
-/** Sorts sub-topologies upstream first, so that none runs before its input is written and thinks it has caught up. */
+/** Sorts the sub-topologies so that the one that writes a repartition topic runs before the one that reads it. */
 function writersFirst(plan: Plan): (readonly [number, Stage])[] {
   const depthOf = (stage: Stage): number => {
     const found = new Set([stage]);

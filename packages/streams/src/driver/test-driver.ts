@@ -54,7 +54,7 @@ export interface TestInput {
   /** Default: the driver's clock. */
   readonly timestamp?: number | Date;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Default: by the key; without one, partitions take turns. */
+  /** The partition to write to. Default: chosen by the key's hash, or round-robin for records without a key. */
   readonly partition?: number;
 }
 
@@ -161,8 +161,8 @@ export class TestDriver {
   }
 
   /**
-   * Processes all that was sent so far twice more: as one backlog, and with outages and crashes. Rejects if outputs or stores
-   * differ from those of this driver.
+   * Replays all records sent so far in two fresh runs: once as a single backlog, and once with
+   * outages and crashes. Rejects if their outputs or stores differ from those of the original run.
    */
   compareWithBacklog(): Promise<void> {
     return this.#calls.runEagerly(() =>

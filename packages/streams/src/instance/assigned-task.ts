@@ -40,7 +40,7 @@ export class AssignedTask {
   opened: Promise<void> = Promise.resolve();
   /** Since when the task's checkpoint has been waiting for asynchronous calls. */
   blockedSinceMs: number | undefined;
-  /** The end offsets of the task's partitions by topic, looked up while its checkpoint was blocked. */
+  /** The end offset of each input partition, by topic. It keeps the lag metric current while the task is stuck. */
   readonly endOffsets: Map<string, number> = new Map();
   readonly #committed = new Map<string, number | undefined>();
   /** The topics from which the task had processed events by its last checkpoint. */

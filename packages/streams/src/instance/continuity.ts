@@ -1,14 +1,14 @@
 /**
  * Checks that a task's committed offsets still match its state stores.
  *
- * After an offset reset, stores would count records twice or miss some. A reset offset has no
- * metadata, but neither has a new partition. To tell them apart, tasks list the partitions that
- * they have read in the compacted topic `ID.streams-inputs`.
+ * After an offset reset, stores would count records twice or miss some. A reset removes the
+ * offset's metadata, but a partition that was never read has none either. To tell these cases
+ * apart, tasks list the partitions that they have read in the compacted topic `ID.streams-inputs`.
  *
- * A store also misses records while a version of the application without it runs. So each offset's
- * metadata names the stores of the version that processed the last event (except for the first
- * version). A store that is not named there is either new or has missed records. To tell which, a
- * task writes `PARTITION STORE` to the same topic when it first feeds a newly added store.
+ * A store also misses records if one deployment removes it and a later one adds it back. To detect
+ * that, offset metadata lists the stores that existed at the last processed record, and
+ * `ID.streams-inputs` lists the added stores that have ever received records. A store that is only
+ * in the second list has missed records.
  */
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
@@ -124,7 +124,7 @@ export class Continuity {
       if (this.#fedStores.has(topic)) this.#mark(partitionName(topic, partition), task);
   }
 
-  /** Writes to the `streams-inputs` topic that newly added stores have begun to get this partition's records. */
+  /** Notes in an internal topic that this partition has begun to feed the state stores that a deployment added. */
   markAsFeeding(source: OwnedPartition, task: TaskState): void {
     for (const store of this.#unlistedStores(source))
       this.#mark(`${partitionName(source.topic, source.partition)} ${store}`, task);

@@ -1,4 +1,4 @@
-/** The start of an application: checks its topology against the cluster and the stored one, and creates its topics. */
+/** Runs when an application starts: validates its topology, creates its topics, and saves the topology in a topic. */
 import type { ListedTopic, Relevo } from '@relevo/client';
 import { portsOf, readTopology } from '@relevo/client/internal';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
@@ -48,15 +48,15 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   );
   const next = { ...described, internalTopics, topicIds, timelines };
   const topology = successor(previous ?? next, next);
-  // If a newer version of the application has stored its topology, leave it for now. `takeOver`
-  // replaces it once this instance is assigned partitions.
+  // Do not overwrite the topology that a newer version of the application has saved. If this is a
+  // rollback, `takeOver` overwrites it later, once this instance is assigned partitions.
   const isOlder = (topology.epoch ?? 0) < (previous?.epoch ?? 0);
   if (!isOlder && JSON.stringify(topology) !== JSON.stringify(previous))
     await store(relevo, graph, topology);
   return { plan, topics, topology, previous };
 }
 
-/** Checks the stored topology again after a rebalance, as another version of the application may have run since. */
+/** After a rebalance, makes our topology the saved one, unless a newer version of the application is running. */
 export async function takeOver(
   { plan, topology, previous }: Deployment,
   relevo: Relevo,

@@ -43,7 +43,7 @@ export function historyProblems(
   ];
 }
 
-/** Detects an application that looks new because its offsets were mirrored or restored without its own topics. */
+/** Returns an error message if the application's offsets were mirrored or restored without its internal topics. */
 export async function leftBehindProblems(plan: Plan, admin: Admin): Promise<string[]> {
   const { id, internalTopics } = plan.describe();
   if (internalTopics.length === 0) return [];

@@ -1,6 +1,6 @@
 /**
- * Brings local stores up to the end of their changelogs. It must begin after the task's committed offsets are known: by then,
- * every transaction of an earlier owner is decided, or can no longer commit.
+ * Restores local state stores from their changelog topics. Start only after fetching the task's
+ * committed offsets: from then on, the partition's previous owner can commit no more changes.
  */
 import { assert } from '@relevo/base/assert';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -62,8 +62,9 @@ export class Restorer {
     assert(end !== undefined, 'the partition that was asked for has an end');
     const until = end.offset;
     let position = store.position();
-    // A store that has been behind for long may miss tombstones that compaction has since removed.
-    // Being one offset behind does not count, as a changelog's last offset is a transaction marker.
+    // If the local store is long out of date, compaction may have removed tombstones that it has
+    // not applied. A store that lacks only the changelog's last offset is not out of date, because
+    // that offset holds a transaction marker.
     const mayMissDeletions = ({ offset, currentMs }: ChangelogPosition): boolean =>
       offset + 1 < until && startedMs - currentMs > this.#topic(topic).tombstoneRetentionMs / 2;
     if (position === undefined || position.offset > until || mayMissDeletions(position)) {

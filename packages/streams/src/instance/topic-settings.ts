@@ -1,4 +1,4 @@
-/** The settings that an application needs of its topics. Wrong ones are refused on its own topics, and logged on the user's. */
+/** Chooses the settings of the topics that an application creates, and checks the settings of existing topics. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { DescribedTopic, TopicConfig } from '@relevo/client';
 import { DEFAULT_LIMITS } from '../task/task-state.ts';
@@ -32,7 +32,7 @@ const CONFIGS = {
     'retention.bytes': -1,
   },
   table: COMPACT,
-  // A dead letter is larger than its record.
+  // Allow the maximum size, because a dead letter is the failed record plus error headers.
   deadLetters: { 'max.message.bytes': BATCH_BYTES_MAX },
   late: {},
   stream: {},
@@ -84,7 +84,7 @@ export function topicProblem(plan: Plan, topic: string, found: DeployedTopic): s
 export function* topicWarnings(plan: Plan, topic: string, found: DeployedTopic): Generator<string> {
   const content = contentOf(plan, topic);
   const { expires, needsKey: isCompacted, keepsTimestamps } = found;
-  // Find the stores that get this topic's records without another store in between.
+  // Find the first state store on each path from this topic through the topology.
   const stores = plan.graph.steps.filter(
     (step) =>
       step.store !== undefined &&

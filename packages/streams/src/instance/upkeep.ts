@@ -22,10 +22,10 @@ const OUTAGE_MS = 3_000;
 const PURGE_INTERVAL_MS = 30_000;
 
 /**
- * Periodically advances the event time of idle partitions, to keep up with the active ones. It
- * reads the active partitions' times before it checks that the idle one has no new records, so
- * event time never passes an unread record. After a cluster outage, the idle timeout starts over,
- * because producers may still have buffered records.
+ * Periodically advances the event time of idle partitions, so that they do not keep windows open.
+ * It first reads how far the other partitions have got, and only then checks that the idle one has
+ * no new records. That way, event time never passes an unread record. After a cluster outage, the
+ * idle timeout starts over, because producers may still have buffered records.
  */
 export function watchQuietPartitions(deps: UpkeepDeps): void {
   const { plan, admin, member, signal } = deps;

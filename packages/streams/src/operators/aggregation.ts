@@ -1,4 +1,4 @@
-/** `count`, `reduce` and `aggregate` in one form, for tables, windows and sessions. */
+/** Implements `count`, `reduce` and `aggregate` behind one interface, which tables, windows and sessions share. */
 import type { RecordInfo, StateSerializer } from '../api.ts';
 import { pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
@@ -6,11 +6,11 @@ import { copyOf } from '../copy.ts';
 import { synchronous } from './operator.ts';
 import type { Event } from './operator.ts';
 
-/** The functions of an aggregation. They take and return aggregates in their stored form (see `pack`). */
+/** The functions of an aggregation. If the user gave a serializer, they take and return serialized aggregates. */
 export interface Aggregation {
   readonly label: string;
   readonly codec?: Codec;
-  /** `sum` is undefined for the first event. */
+  /** Adds an event to the aggregate `sum`, and returns the new aggregate. `sum` is undefined for the first event. */
   add(sum: unknown, event: Event): unknown;
   merge(earlier: unknown, later: unknown): unknown;
 }
@@ -44,7 +44,7 @@ export const reducing = (reduce: Combine, codec: Codec): Aggregation => ({
 export const aggregating = (aggregator: AnyAggregator, codec: Codec): Aggregation => ({
   label: 'aggregate',
   codec,
-  // Copy the initial value, because it may share objects that all keys would then add to.
+  // Copy the initial value: `initial()` may return a shared object, and `add` may mutate it.
   add: (packed = copyOf(aggregator.initial()), event) =>
     updated(codec, packed, (sum) => aggregator.add(sum, event.value, event)),
   merge: (earlier, later) =>

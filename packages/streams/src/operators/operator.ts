@@ -29,7 +29,7 @@ export interface Operator {
   /** How long a window stays in the store after it has closed. Undefined if the step keeps no closed windows. */
   readonly retentionMs?: number;
   onExpired?(timeMs: number, name: string): void;
-  /** Handles the watermark, minus `graceMs`. Default: that time is passed on to the next steps. */
+  /** Called with the watermark minus the grace period. If omitted, that time is sent to the downstream operators. */
   onWatermark?(timeMs: number): void;
   /** Returns the current row for a key. Only tables implement it. */
   lookUp?(key: string): unknown;
@@ -39,7 +39,7 @@ export interface OperatorContext {
   readonly store: Store;
   readonly timers: Timers;
   readonly closedWindows: Timers;
-  /** All partitions that feed this step have reached this time. */
+  /** The watermark: the event time that all partitions feeding this operator have reached. */
   readonly watermarkMs: number;
   /** Whether this operator gets events from several partitions or branches, so their order is not deterministic. */
   readonly isInterleaved: boolean;
@@ -82,7 +82,7 @@ export interface TaskContext {
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void;
   repartition(topic: string, event: Event, watermarkMs: number): void;
-  /** Adds to the task's counts of events in flight, and of asynchronous steps whose backlog is full. */
+  /** Adjusts two counters of the task: events that await an async call, and operators whose call queue is full. */
   inFlight(events: number, fullSteps: number): void;
 }
 
@@ -99,14 +99,14 @@ export interface RowLayout {
   readonly codec: Codec;
 }
 
-/** How queries find windows in a store. The values that it returns still need `unpack`. */
+/** Tells queries how to find and read the windows in an operator's state store. */
 export interface WindowLayout {
   readonly kind: 'windows';
   readonly codec: Codec;
   /** The session gap, or 0 for other windows. A record this close to a session belongs to it. */
   readonly gapMs: number;
   overlaps(window: Windowed<unknown>, period: Period): boolean;
-  /** Looks up a key's windows in the period, and maybe a few more. Undefined tells the caller to scan the store. */
+  /** Looks up a key's windows in or near a time range. Returns undefined if the caller must scan the store instead. */
   find(
     read: (entry: string) => unknown,
     key: string,
@@ -141,7 +141,7 @@ export const withValue = (
   read: readingOf(value) ? { ...read, value: readingOf(value) } : read,
 });
 
-/** The event with a value that the user's code has made. */
+/** Copies the event with a new value, and marks that value as computed by the user's code. */
 export function remade(event: Event, value: unknown): Event {
   const next = withValue(event, value);
   return next.read ? { ...next, read: { ...next.read, isRemade: true } } : next;

@@ -1,6 +1,6 @@
 /**
- * The asynchronous calls of one step. They overlap, but their results and the watermarks between them leave in the order in
- * which they came. Nothing of this is stored: a task makes a checkpoint only when no call is in flight.
+ * Lets an operator's async calls run concurrently, but emits their results, and any watermarks
+ * between them, in input order. The queue is not persisted: a task commits only when it is empty.
  */
 import { Fifo } from '@relevo/client/internal';
 import type { Event, OperatorContext } from './operator.ts';
@@ -28,7 +28,7 @@ export class OrderedCalls {
     return this.#calls.size === 0;
   }
 
-  /** Queues a call, and passes its result to `use` after those of earlier calls. Errors of both go to `onError`. */
+  /** Awaits a promise, and passes its result to `use` once all earlier calls are done. Errors go to `onError`. */
   async add<Result>(
     event: Event,
     result: Promise<Result>,

@@ -29,9 +29,9 @@ export const process =
     const { store, timers, task } = context;
 
     /**
-     * Runs a user's handler and applies its effects. If it clears a timer that was already due at
-     * `passedMs`, the effects are discarded and that timer's time is returned, so that the caller
-     * can fire it first.
+     * Runs the user's handler, and then applies its state changes, timers and outputs. But if the
+     * handler clears a timer that should already have fired, nothing is applied. That timer's time
+     * is returned instead, so that the caller can fire it and run the handler again.
      */
     const call = (
       key: string,

@@ -13,7 +13,7 @@ import type { CreateOperator, EventHandler, OperatorContext, RowLayout } from '.
 export type JoinKind = 'join' | 'leftJoin' | 'outerJoin';
 export type RowHandler = (value: unknown, row: { readonly key: string }) => unknown;
 
-/** Whether a join has a result for this side's record when the other side has none. */
+/** Whether this kind of join emits a record that has no match. `side` is 0 for a left record, and 1 for a right one. */
 export const keepsUnmatched = (kind: JoinKind, side: number): boolean =>
   kind === 'outerJoin' || (kind === 'leftJoin' && side === 0);
 

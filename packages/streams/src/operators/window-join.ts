@@ -1,13 +1,14 @@
 /**
  * Joins two streams. Records are stored in time buckets as wide as the join window, so all matches
- * of a record are in two buckets. The store has these entries, where SIDE is 0 (left) or 1 (right):
+ * of a record are in two buckets. In the store's keys below, SIDE is 0 (left) or 1 (right), and
+ * INDEX numbers the records that have the same side, bucket and key:
  *
  *   SIDE INDEX : BUCKET : KEY    a record
  *   timer `b` KEY                a bucket's record counts; fires when the bucket can be deleted
  *   timer SIDE INDEX : KEY       a record without a match so far; fires when its window closes
  *
- * A record still counts as unmatched if its match was late by the event time of that match's own
- * partition. So the results do not depend on which side is read first.
+ * Say B matches A, but the event time of B's partition was already past A's window when B was read.
+ * Then an outer join still emits A as unmatched, whichever of the two it happened to read first.
  */
 import { assert } from '@relevo/base/assert';
 import { pack, unpack } from '../codec.ts';
@@ -20,7 +21,7 @@ import type { Event, Operator, OperatorContext } from './operator.ts';
 import { keepsUnmatched } from './tables.ts';
 import type { JoinKind } from './tables.ts';
 
-/** A record in the join's store. `isUnmatched` says that it has no join partner yet, and only serves a metric. */
+/** A record in the join's store. `isUnmatched` marks one without a match so far, for the metric `recordsUnmatched`. */
 type Stored = readonly [
   timestamp: number,
   partitionTimeMs: number,
@@ -30,7 +31,7 @@ type Stored = readonly [
 type Counts = readonly number[];
 
 const EMPTY: Counts = [0, 0];
-/** How many records of each side one timer deletes, so that a hot key does not make one huge transaction. */
+/** The most expired records of one key and join side to delete at once. It keeps transactions small. */
 const DELETIONS_MAX = 1_000;
 
 export class WindowJoin implements Operator {
@@ -106,7 +107,7 @@ export class WindowJoin implements Operator {
     this.#emitUnmatched(result(key, unpack(this.#codecs[side], own), timestamp), side);
   }
 
-  /** Emits the watermark minus the join window, because stored records that old can still produce results. */
+  /** Holds the output watermark back by the join window, as stored records can still yield results that old. */
   onWatermark(timeMs: number): void {
     this.#context.emitWatermark(timeMs - Math.max(this.#window.beforeMs, this.#window.afterMs));
   }

@@ -37,7 +37,10 @@ export interface GlobalStoreDeps {
 type RowRecord = RecordBytes & Omit<RecordInfo, 'key'> & { readonly partition: number };
 
 interface Row {
-  /** The encoded row, or undefined if deleted. Deletions are kept while loading, to override older records. */
+  /**
+   * The encoded row. Undefined marks a row deleted during the initial load, so that an older record
+   * from another partition cannot bring it back.
+   */
   readonly text: string | undefined;
   readonly partition: number;
   readonly timestamp: number;
@@ -113,7 +116,10 @@ export class GlobalStore implements ReadableStore {
     this.#deps.warn('leaving out records without a key', { step: this.source.name });
   }
 
-  /** Applies `onError`, but writes no dead letter, because each instance would write it at each start. */
+  /**
+   * Applies `onError` to a bad record. It writes no dead letter: every instance rereads the topic
+   * at every start, and would write a duplicate.
+   */
   #failed({ partition, offset, timestamp, headers, key, value }: RowRecord, cause: unknown): void {
     if (cause instanceof CodecError) throw cause;
     const { name: step, topic } = this.source;

@@ -50,7 +50,8 @@ export async function findDamage(folder: string, deps: CheckDeps): Promise<strin
         if (sequence !== (next ?? sequence)) throw new Error('earlier writes are missing');
         next = sequence + batch.readUInt32LE(8);
       }
-      // If the first log was empty, expect sequence -1, so any entry in a later log is an error.
+      // If the first log file is empty but a later one is not, writes were lost. Expecting the
+      // impossible sequence number -1 next makes that an error.
       next ??= -1;
     }
     for (const number of tables) await checkTable(await read(fileName(number, 'ldb')), deps);
@@ -123,7 +124,7 @@ async function checkTable(table: Buffer, deps: CheckDeps): Promise<void> {
     const restarts = index.readUInt32LE(index.length - 4);
     const entries = new ByteReader(index, 0, index.length - 4 * (restarts + 1));
     while (entries.remaining > 0) {
-      // These are the lengths of the key's shared prefix, the rest of the key, and the value.
+      // A LevelDB index entry starts with three lengths: shared key prefix, rest of key, and value.
       const [, keyBytes] = [varint(entries), varint(entries), varint(entries)];
       entries.skip(keyBytes);
       checkedBlock(entries);

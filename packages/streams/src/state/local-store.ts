@@ -1,4 +1,4 @@
-/** An instance's copy of one partition of a changelog. It holds committed entries only, so a crash never spoils it. */
+/** An instance's local copy of one changelog partition. It holds only committed data, so it is valid after a crash. */
 
 /** A write to a store. A null value deletes the key. */
 export interface Change {
@@ -9,7 +9,7 @@ export interface Change {
 export interface ChangelogPosition {
   /** The changelog offset at which restoring resumes. The local store has applied all records below it. */
   readonly offset: number;
-  /** The local store has applied all deletions from before this time, in ms since 1970. */
+  /** The wall-clock time up to which the local store has applied all of the changelog's tombstones. */
   readonly currentMs: number;
 }
 
@@ -20,7 +20,7 @@ export interface KeyRange {
 }
 
 export interface LocalStore {
-  /** How many keys a reader should ask for at once. */
+  /** The page size for scans: the most keys that a caller should fetch from this store at once. */
   readonly keysInMemoryMax: number;
   /** The store's position in its changelog, or undefined if nothing was written or `clear` has begun. */
   position(): ChangelogPosition | undefined;

@@ -1,6 +1,7 @@
 /**
- * A private copy of a small JSON value. Copying is several times faster than writing and parsing text, and gives the same result.
- * So a value that changes with each record becomes text only once for each checkpoint.
+ * Holds a deep copy of a small JSON value for a state store's cache. Copying is several times
+ * faster than `JSON.stringify` and `JSON.parse`. The value is then serialized once per commit,
+ * instead of at every update.
  */
 import { readingOf } from '@relevo/client/internal';
 
@@ -35,7 +36,8 @@ export class Snapshot {
     if (typeof value === 'number')
       return value === 0 ? 0 : Number.isFinite(value) ? value : undefined;
     if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
-    // Give up on an object that a schema has transformed: a copy would lose its original JSON.
+    // Do not copy an object that its topic's schema has transformed. Its original JSON is
+    // remembered by object identity, and could not be found for the copy.
     if (typeof value !== 'object' || readingOf(value)?.keepsType) return undefined;
     if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
     return Object.getPrototypeOf(value) === Object.prototype

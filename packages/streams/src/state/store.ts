@@ -54,7 +54,7 @@ export class Store {
     return this.#cell(key).current !== undefined;
   }
 
-  /** Undefined deletes the key. Throws if the value cannot be stored. */
+  /** Sets the key's value, or deletes the key if `value` is undefined. Throws if the value cannot be stored. */
   set(key: string, value: unknown): void {
     const cell = this.#cell(key);
     const isBare = value === undefined || (typeof value === 'number' && Number.isFinite(value));
@@ -70,7 +70,7 @@ export class Store {
     }
   }
 
-  /** The changes since the last call. Call `applied` when they are in the local store. */
+  /** Returns the writes since the last call, for a commit. Call `applied` once the local store has them too. */
   seal(): Change[] {
     assert(this.#isApplied, 'a task has one checkpoint at a time');
     const changes: Change[] = [];

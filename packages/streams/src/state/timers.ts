@@ -1,11 +1,10 @@
 /**
- * A timer is a store entry whose key is `@`, its time as 11 digits in base 36, and a name. So
- * timers are committed with the state, and sort by time. Closed windows expire in the same way,
- * with `#`.
+ * Keeps timers in the state store, so that they are committed with the state. A timer's key is `@`,
+ * its time as 11 digits in base 36, and a name, so keys sort by time. Closed windows that wait to
+ * expire use the same format with the prefix `#`.
  *
- * The earliest keys, up to `#horizon`, are also in a heap, which is refilled from the local store
- * when it is empty. The heap may hold duplicates and deleted keys, so each is checked against the
- * store.
+ * An in-memory heap caches the earliest keys, and is refilled from the store when it is empty. It
+ * may hold duplicates and deleted timers, so each key is checked against the store before it fires.
  */
 import { MinHeap } from './min-heap.ts';
 import type { Store } from './store.ts';
@@ -79,8 +78,8 @@ export class Timers {
   async load(): Promise<void> {
     const { local } = this.#store;
     const after = this.#horizon;
-    // Normally the heap ignores timers beyond `#horizon`. Lift that limit before we read the store,
-    // so that a timer that is set during the read is not lost.
+    // The heap normally caches only the timers up to the key `#horizon`. While we read the store,
+    // let it accept all timers, because the read may miss one that is set in the meantime.
     this.#isLoading = true;
     this.#horizon = this.#end;
     for (const key of this.#store.recentKeys())

@@ -12,7 +12,11 @@ import type { TaskState } from './task-state.ts';
 const INTERVAL_MS = 250;
 const RENEWAL_MS_MIN = 1_000;
 
-/** How often a task repeats an unchanged watermark record. All tasks together write at most one per ms. */
+/**
+ * How often a task resends an unchanged watermark to all partitions of a repartition topic. The
+ * interval grows with the number of tasks and partitions, to cap the total at 1,000 records a
+ * second.
+ */
 export const renewalIntervalMs = (
   { host, settings }: TaskState,
   writers: number,
@@ -29,7 +33,7 @@ export class Announcer {
   /** The task's inputs whose events reach the repartition topic. */
   readonly #inputs: readonly Input[];
   readonly #needsWatermark: boolean;
-  /** Whether an upstream operator has timers, and so can emit events that are older than the input read so far. */
+  /** Whether a window or timer feeds the repartition topic. Its results can be older than the last input read. */
   readonly #followsTimers: boolean;
   readonly #renewalMs: number;
   #last:

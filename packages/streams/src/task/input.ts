@@ -1,4 +1,4 @@
-/** One partition that a task reads. */
+/** The interface through which a task reads one partition of an input topic or a repartition topic. */
 import type { OwnedPartition } from '@relevo/client/internal';
 import type { Event } from '../operators/operator.ts';
 
@@ -14,7 +14,7 @@ export interface Input {
   readonly isTable: boolean;
   /** Whether the task has processed at least one event from this input. */
   readonly hasTaken: boolean;
-  /** The time by which the event from `peek` is merged with those of other inputs. */
+  /** The sort time of this input's next event. The task processes the input with the lowest sort time first. */
   readonly orderMs: number;
   /** Whether the timestamp of the event from `peek` is an outlier, ahead of the records around it. */
   readonly isAhead: boolean;
@@ -24,12 +24,12 @@ export interface Input {
   readonly offset: number;
   /** The metadata to commit with `offset`, which a later task needs to resume there. */
   readonly metadata: string;
-  /** Returns the next event without consuming it. `skipped` means that it read only non-events: call it again. */
+  /** Returns the next event without consuming it. After 'skipped', as for an invalid record, call it again. */
   peek(): Event | 'skipped' | undefined;
   /** Consumes the event that `peek` has just returned. */
   take(event: Event): void;
   /** Whether an event older than `timestamp` may still be on its way. Asked while `peek` has no event. */
   mayBring(timestamp: number): boolean;
-  /** Emits this input's watermark. The caller has processed the events before `untilMs` from all inputs. */
+  /** Sends this input's watermark downstream. The task has already processed all events older than `untilMs`. */
   advanceTime(untilMs: number, next?: Event): void;
 }

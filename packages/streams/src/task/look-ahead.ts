@@ -8,11 +8,11 @@
  */
 import { NO_TIME } from '../operators/operator.ts';
 
-/** Up to this many consecutive timestamps may jump ahead without making the following records late. */
+/** The most consecutive records with wrongly high timestamps that can still be recognized as outliers. */
 export const AHEAD_RUN_MAX = 16;
-/** How many records are read ahead: the longest tolerated run of outliers, and enough records to outnumber it. */
+/** How many records to read ahead: enough for normal timestamps to outnumber `AHEAD_RUN_MAX` wrongly high ones. */
 export const LOOK_AHEAD: number = 2 * AHEAD_RUN_MAX + 1;
-/** The minimum lead over the following records at which a timestamp is an outlier by its distance alone. */
+/** A timestamp must be at least this far ahead of the following records to count as an extreme outlier. */
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
 
@@ -20,7 +20,7 @@ const FAR_FACTOR = 2;
 export class LookAhead<Entry extends { readonly timeMs: number }> {
   readonly #entries: Entry[] = [];
   #lastMs = NO_TIME;
-  /** The index of the last entry with a lower time than its predecessor, or 0. Ordered input needs no search. */
+  /** The index of the last queued record that is older than the one before it, or 0 if all are in time order. */
   #lastDescent = 0;
 
   get size(): number {
@@ -82,10 +82,10 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
       } else if (lower === 0) run++;
       else hasReturned ||= FAR_FACTOR * (timeMs - firstMs) < firstMs - lastLowerMs;
     }
-    // High timestamps are normally outliers only if more low ones follow. After a very large jump,
-    // we do not require that majority.
+    // Normally, a series of high timestamps counts as wrong only if a larger number of lower ones
+    // follows. If the jump was very large (`isFar`), one or two lower timestamps are enough.
     const isFar = firstMs - lastLowerMs > FAR_MS + FAR_FACTOR * (lastLowerMs - startMs);
-    // In a sequence like 900, 11, 901 (`hasReturned`), the single low timestamp is the outlier.
+    // If timestamps go back up, as in 900, 11, 901, one low value does not show that 900 is wrong.
     return lower > run || (isFar && lower > (hasReturned ? 1 : 0));
   }
 }

@@ -1,11 +1,11 @@
 /**
- * The event time of one input partition: its highest timestamp, ignoring outliers. With `lateness:
- * 'lenient'`, it never passes the wall clock. With `'plain'`, every timestamp counts unless it is
- * far in the future, so that clock skew changes no result.
+ * Tracks the event time of one input partition: its highest timestamp, ignoring outliers. If
+ * `lateness` is 'lenient', it never passes the wall clock. If it is 'plain', only timestamps far in
+ * the future are ignored, so that clock skew changes no result.
  *
- * An idle partition's event time keeps advancing, at a distance behind the wall clock. The distance
- * is the smallest "delay" among the partitions that feed the same operators, where a delay is the
- * wall-clock time minus the event time at a partition's last record. So old data works too.
+ * An idle partition's event time keeps advancing. It stays as far behind the wall clock as the most
+ * advanced partition that feeds the same operators. For example, while the others replay data that
+ * is a day old, it stays a day behind too.
  */
 import { NO_TIME } from '../operators/operator.ts';
 import type { Settings } from '../options.ts';
@@ -34,13 +34,13 @@ export function parseMetadata(metadata: string | undefined): object {
 export class PartitionClock {
   timeMs: number;
   delayMs: number;
-  /** The wall-clock time at which the last record with a credible timestamp was read. */
+  /** The wall-clock time at which the last record was read. Records dated far in the future do not count. */
   lastReadMs: number;
-  /** The last credible timestamp that was read. */
+  /** The timestamp of the last record that was read. Records dated far in the future do not count. */
   #lastMs: number;
   /** The timestamp used to order this partition's last record among those of the task's other inputs. */
   orderMs: number;
-  /** The highest timestamp that has not advanced event time yet, because slightly older records came after it. */
+  /** The highest timestamp that was followed by slightly older ones. Event time reaches it once we catch up. */
   highestMs: number;
   /** How many records in a row were ahead of the wall clock. */
   #run: number;
@@ -58,8 +58,8 @@ export class PartitionClock {
       run = 0,
     }: Stored = parseMetadata(metadata);
     this.#isPlain = lateness === 'plain';
-    // In 'plain' mode, event time is the highest timestamp seen. The committed `time` can be lower
-    // than that if the application last ran in 'lenient' mode.
+    // With `lateness: 'plain'`, event time is the highest timestamp seen. A previous run with
+    // 'lenient' may have committed a lower event time, so take the maximum of the saved times.
     this.timeMs = this.#isPlain ? Math.max(time, order, highest) : time;
     this.delayMs = delay ?? Infinity;
     this.lastReadMs = lastRead;
@@ -82,7 +82,7 @@ export class PartitionClock {
     } satisfies Stored);
   }
 
-  /** Advances event time for the next record's timestamp. It is idempotent until `read` consumes that record. */
+  /** Advances event time for the record that is about to be processed. Repeating the call is harmless. */
   see(timestamp: number, wallMs: number): void {
     if (timestamp > wallMs + this.#jumpMaxMs) return;
     if (this.#isPlain) return this.raise(timestamp);
@@ -101,7 +101,7 @@ export class PartitionClock {
     this.timeMs = Math.max(this.timeMs, timeMs);
   }
 
-  /** Called at the partition's end. Advances event time to the highest timestamp, as no older record is waiting. */
+  /** Called when all records are read. Advances event time to a timestamp that older records had held back. */
   reachEnd(): void {
     if (this.highestMs <= this.timeMs) return;
     this.timeMs = this.highestMs;
@@ -118,7 +118,8 @@ export class PartitionClock {
 
   /** Advances the time of a partition that has had no record since the wall-clock time `quietSinceMs`. */
   idle(quietSinceMs: number, peersDelayMs: number): void {
-    // The last timestamp was held back as a possible outlier. No record has followed, so accept it.
+    // If the last timestamp looked like an outlier, it has not advanced event time. No later record
+    // has contradicted it, so trust it now.
     if (this.#lastMs > this.timeMs) this.delayMs = this.lastReadMs - this.#lastMs;
     this.timeMs = Math.max(
       this.timeMs,

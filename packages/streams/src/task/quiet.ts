@@ -16,7 +16,10 @@ export const quietInputs = (plan: Plan, tasks: readonly Task[], sinceMs: number)
     .filter((input) => input instanceof TopicInput)
     .filter(({ source, clock }) => plan.timePeers.has(source.topic) && clock.lastReadMs <= sinceMs);
 
-/** The least lag of event time behind the wall clock, among the partitions that feed the same windows or timers. */
+/**
+ * Among the partitions that feed the same windows or timers as `topic`, finds the one whose event
+ * time is closest to the wall clock. Returns how many ms it is behind.
+ */
 export const peersDelayMs = (
   plan: Plan,
   topic: string,

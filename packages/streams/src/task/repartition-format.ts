@@ -81,7 +81,7 @@ export const foreignRecord = (): TypeError =>
     'the application has not written this record; only it may write to its repartition topics',
   );
 
-/** Reads an integer and its comma. Without one, the cursor stays, so this and all later calls return NaN. */
+/** Reads an integer and the comma after it. On malformed text, it returns NaN and does not move the cursor. */
 function nextInteger(cursor: { readonly text: string; at: number }): number {
   const { text } = cursor;
   const isNegative = text.charCodeAt(cursor.at) === MINUS;

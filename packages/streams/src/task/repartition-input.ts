@@ -124,8 +124,9 @@ export class RepartitionInput implements Input {
   }
 
   /**
-   * Whether an upstream task runs an older release of this library. What we knew before our own
-   * start may be outdated, so we rely on it only after waiting `#leaseMs` to hear from the task.
+   * Whether an upstream task runs an older release of this library. The flag from the committed
+   * offset's metadata may predate an upgrade. So it counts only if the task confirms it, or if the
+   * task stays silent for `#leaseMs` after our start.
    */
   #isStillLegacy(writer: Writer): boolean {
     if (!writer.isLegacy || !this.#planned.has(writer)) return false;
@@ -136,11 +137,12 @@ export class RepartitionInput implements Input {
     if (this.isLoop) return false;
     const isCurrent =
       this.#node.task.wallMs - writer.heardMs <= this.#leaseMs || this.#isStillLegacy(writer);
-    // Wait for a silent upstream task only if it still exists in the current topology.
+    // If the upstream task has reported its progress recently, wait for it unless it has caught up.
+    // Without a recent report, wait for it as long as it is part of the current topology.
     return isCurrent ? !writer.isCaughtUp : this.#planned.has(writer);
   }
 
-  /** Returns the writer whose first queued event is the oldest. Ties go by offset. */
+  /** Returns the upstream task whose next event comes first: by time if `isMerged`, and then by offset. */
   #oldest(isMerged: boolean): Writer | undefined {
     let oldest: Writer | undefined;
     let least: Queued | undefined;
@@ -182,5 +184,5 @@ export class RepartitionInput implements Input {
   }
 }
 
-/** A lower bound for the times of the writer's unread events. */
+/** The earliest event time that we still expect from this upstream task. */
 const boundOf = ({ watermarkMs, reachedMs }: Writer): number => Math.max(watermarkMs, reachedMs);

@@ -7,9 +7,9 @@ import { Writer } from './writer-queues.ts';
 interface Stored {
   readonly time?: number;
   /**
-   * Each upstream task's watermark, relative to `time`. If some events after the committed offset
-   * are already processed, the list is stored as `lead` instead, and this is null. That
-   * deliberately crashes older releases, which would process those events again.
+   * Each upstream task's watermark, as a difference from the field `time`. If events beyond the
+   * committed offset are already processed, this is null and the list is in `lead`. Older releases
+   * would process those events twice, so the null is there to make them crash instead.
    */
   readonly ahead?: readonly number[] | null;
   readonly lead?: readonly number[];
@@ -20,7 +20,7 @@ interface Stored {
   readonly legacy?: string;
 }
 
-/** Above this length, the watermarks are left out, so that the metadata fits in `offset.metadata.max.bytes`. */
+/** Offset metadata longer than this is written without watermarks, to fit in `offset.metadata.max.bytes`. */
 const METADATA_LENGTH_MAX = 3_072;
 /** The most upstream tasks whose events we merge by time. Each needs an entry in the committed offset's metadata. */
 export const MERGED_WRITERS_MAX = 256;

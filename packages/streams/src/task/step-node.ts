@@ -1,8 +1,8 @@
 /**
- * Connects an operator to those before and after it, and fires its timers.
+ * Connects an operator to its upstream and downstream operators, and fires its timers.
  *
- * A watermark is passed on when all timers up to it have fired. Millions can be due at once, so firing stops when the task is
- * full, and goes on after its checkpoint.
+ * A watermark goes downstream once all timers up to it have fired. Millions can be due at once, so
+ * firing pauses when the task's output buffer is full, and resumes after the next checkpoint.
  */
 import { Buffer } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
@@ -28,7 +28,7 @@ export class StepNode implements OperatorContext {
     | { readonly store: Store; readonly timers: Timers; readonly closedWindows: Timers }
     | undefined;
   readonly #operator: Operator;
-  /** This and `#hooks` are cached, because steps and operators are megamorphic and slow to read for each event. */
+  /** A copy of `step.hasTimers`, for speed: `step` objects have many shapes, so V8 reads their fields slowly. */
   readonly #hasTimers: boolean;
   readonly #hooks: {
     [Name in 'onEvent' | 'onWatermark' | 'graceMs' | 'retentionMs']: Operator[Name];
@@ -127,7 +127,7 @@ export class StepNode implements OperatorContext {
     return false;
   }
 
-  /** Warns if JSON keys list the same properties in different orders. Once, it also samples a key from the store. */
+  /** Warns if JSON record keys, new or stored, list the same properties in different orders, and so never match. */
   #checkKey(key: string): void {
     const { settings } = this.task;
     checkKeyOrder(settings, key);
@@ -151,7 +151,7 @@ export class StepNode implements OperatorContext {
       },
     );
     if (writes === undefined) return;
-    // Give the late record the current time, or retention could delete it at once.
+    // Write the late record with the current time: with its old one, retention might delete it.
     this.task.write(writes, event.key, outputOf(unconverted(event)), {
       timestamp: this.task.wallMs,
       headers: [...event.headers, ['late.timestamp', Buffer.from(String(event.timestamp))]],
@@ -195,7 +195,7 @@ export class StepNode implements OperatorContext {
     return this.step.store ?? this.step.label;
   }
 
-  /** Emits an event to all following steps. They share its value until one mutates it; later ones get copies. */
+  /** Sends an event to each downstream operator. If one mutates the value, the rest get copies of the original. */
   #fanOut(event: Event): void {
     const original = copyOf(event.value);
     for (const [index, { node, side }] of this.#children.entries()) {
@@ -210,7 +210,7 @@ export class StepNode implements OperatorContext {
     } catch (error) {
       this.failed(event, error);
     }
-    // Fire any timer that the operator has just set for a time that has already passed.
+    // The operator may just have set a timer that is already due, so fire it now.
     if (this.#hasTimers) this.catchUp();
   }
 

@@ -22,7 +22,7 @@ import { encodeEvent } from './repartition-format.ts';
 export interface TopicLimits {
   readonly bytesMax: number;
   readonly needsKey: boolean;
-  /** A record with an older timestamp is deleted soon after it is written. */
+  /** The topic's `retention.ms`, or Infinity if old record timestamps do not lead to deletion. */
   readonly retentionMs: number;
   /** The topic refuses timestamps that are older than this many ms. */
   readonly ageMaxMs: number;
@@ -54,7 +54,7 @@ export interface TaskHost {
   warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
 }
 
-/** An upper bound for the batch and record headers, and also about a record's overhead in memory. */
+/** The bytes added to each record's size estimate, to cover its framing in a batch or its overhead in memory. */
 const RECORD_OVERHEAD_BYTES = 100;
 const HEADER_OVERHEAD_BYTES = 10;
 
@@ -79,7 +79,7 @@ export class TaskState implements TaskContext, StoreOwner {
   readonly #ended = new AbortController();
   #isOver = false;
   #fullSteps = 0;
-  /** When each topic last had the retention warning, so that a backlog does not raise it for every record. */
+  /** For each topic, when we last warned that output records are older than its retention. Limits repeats. */
   readonly #warnedMs = new Map<string, number>();
 
   constructor(settings: Settings, host: TaskHost, partition: number) {

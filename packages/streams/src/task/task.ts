@@ -1,6 +1,7 @@
 /**
- * One partition of a stage. It reads its inputs in the order of their timestamps, and collects outputs and changes of state
- * for a checkpoint. It never takes anything back: if a checkpoint is not committed, the task is replaced by a new one.
+ * A task processes one partition of a sub-topology. It reads its inputs in timestamp order, and
+ * buffers outputs and state changes until the next commit. It has no rollback: if a commit fails,
+ * the task is replaced by a new one.
  */
 import { assert } from '@relevo/base/assert';
 import type { PreparedRecord } from '@relevo/client/internal';
@@ -50,7 +51,10 @@ export class Task {
   readonly #nodes = new Map<Step, StepNode>();
   readonly #stores = new Map<string, Store>();
   readonly #announcers: Announcer[] = [];
-  /** Whether table updates wait briefly, so that older stream events still in a repartition topic are joined first. */
+  /**
+   * Whether to delay table updates briefly. Stream events arrive later if they pass through a
+   * repartition topic, and should not be joined with a row that is newer than they are.
+   */
   readonly #delaysRows: boolean;
   readonly #mayOvertake: boolean;
   #checkpointed: string;

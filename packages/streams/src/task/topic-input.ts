@@ -17,7 +17,7 @@ import { AHEAD_RUN_MAX, LOOK_AHEAD, LookAhead } from './look-ahead.ts';
 import { PartitionClock } from './partition-clock.ts';
 import type { StepNode } from './step-node.ts';
 
-/** The result of an idleness check: the partition's end offset, and the time at which the idle timeout began. */
+/** A report that a partition ends at `endOffset`, and has had no new record since the wall-clock time `sinceMs`. */
 export interface Quiet {
   readonly endOffset: number;
   readonly sinceMs: number;
@@ -34,7 +34,7 @@ interface Entry {
   readonly failure: RelevoError | undefined;
 }
 
-/** Records that are late by more than this, beyond the grace period, are ignored when detecting timestamp outliers. */
+/** A record that misses the grace period by more than this is no evidence that earlier timestamps were too high. */
 const STALE_MS = 60_000;
 /** At a partition's start, timestamps this far below the median are taken as mistakes, such as seconds for ms. */
 const STALE_AT_START_MS = 365 * 86_400_000;
@@ -57,7 +57,7 @@ export class TopicInput implements Input {
   /** The shortest and the longest non-zero grace period among the steps that this input feeds. */
   readonly #graceMinMs: number;
   readonly #graceMaxMs: number;
-  /** The next event's timestamp, or a lower one if the records right after it are older. */
+  /** The lowest timestamp among the next few records. Event time follows it, so one outlier closes no window. */
   #credibleMs = NO_TIME;
   #waitsForSchema = false;
 
@@ -78,7 +78,8 @@ export class TopicInput implements Input {
     this.#deserializer = new PartitionDeserializer(topic.options, node.task, (event) =>
       node.task.host.warn(event, { step: `read ${source.topic}` }),
     );
-    // With `lateness: 'plain'`, do not read ahead: which later records exist varies between runs.
+    // Read ahead to detect timestamp outliers, but not with `lateness: 'plain'`. That mode must be
+    // repeatable, and how many later records have already arrived differs from run to run.
     this.#entriesMax = usesTime && lateness === 'lenient' ? LOOK_AHEAD : 1;
     this.#graceMaxMs = Math.max(0, ...graces);
     this.#graceMinMs = Math.min(this.#graceMaxMs, ...graces);
@@ -187,9 +188,9 @@ export class TopicInput implements Input {
         ((timestamp > wallMs && this.#credibleMs <= wallMs) ||
           entries.beginsRun(previousMs, floorMs));
     }
-    // A wrongly high timestamp is useless for ordering. A table update gets the previous record's
-    // time instead, and a stream event that of the following records. In doubt, the table is thus
-    // updated first, so that a join finds the row.
+    // Choose the time by which this record is ordered among the task's inputs. If its timestamp is
+    // wrongly high, a table update uses the previous record's time, and a stream event that of the
+    // following records. This errs towards updating the table first, so that a join finds the row.
     if (this.isTable && (this.isAhead || timestamp > wallMs)) this.orderMs = previousMs;
     else this.orderMs = Math.min(wallMs, this.isAhead ? this.#credibleMs : timestamp);
   }
@@ -264,7 +265,8 @@ export class TopicInput implements Input {
     if (fields === 'pending') return fields;
     const { key, value } = fields;
     const { timestamp: extract } = this.#topic.options;
-    // A tombstone has no value to extract a time from, so `peek` gives it the partition's time.
+    // The user's timestamp function needs a value, so a tombstone gets no timestamp here. It later
+    // gets the partition's current event time.
     const timestamp =
       extract && value === null
         ? NO_TIME

@@ -31,7 +31,7 @@ export class Writer {
   isPaused = false;
   /** The offset after the last event from this upstream task that we have processed. */
   taken = 0;
-  /** The upstream task's watermark. This and the next three fields come from its last record that was read. */
+  /** The highest watermark that we have read from this upstream task. */
   watermarkMs: number;
   reachedMs: number = NO_TIME;
   isCaughtUp = false;
@@ -90,15 +90,15 @@ export class WriterQueues {
     this.#bytes -= first.bytes;
   }
 
-  /** Reads one record, or seeks, to get to this upstream task's next record. Returns false if a fetch is needed. */
+  /** Moves towards this upstream task's next record by one read or seek. Returns false if it must await a fetch. */
   readFor(writer: Writer): boolean {
     const source = this.#source;
     const record = source.peek();
     const { position = 0 } = source;
     if (this.#endAtStart === undefined && source.lag !== undefined)
       this.#endAtStart = position + source.lag;
-    // Seeking discards the fetched records. So do not seek again while we can still queue fetched
-    // records for the upstream task for which we last did a seek.
+    // A seek discards the records that are already fetched. So postpone it while those records can
+    // still be queued for the upstream task that needed the previous seek.
     const isUseful = record !== undefined && this.#sought?.isPaused === false;
     if ((writer.isPaused || writer.from > position) && !isUseful) this.#seek(writer);
     else if (record !== undefined) {
@@ -123,7 +123,8 @@ export class WriterQueues {
     if (offset >= this.endOffset) this.endOffset = -1;
     const text = record.value?.toString() ?? '';
     const message = decodeMessage(text);
-    // Assign an unparsable record to upstream task 0, so that a seek does not report it twice.
+    // Treat an unparsable record as coming from upstream task 0. Then it is skipped like any other
+    // record when a seek rereads it, and its error is reported only once.
     const writer = this.#writer(message?.writer ?? 0);
     if (writer.isPaused || offset < writer.from) return;
     if (message?.kind === 'announcement') this.#hear(writer, message, offset);
@@ -154,8 +155,9 @@ export class WriterQueues {
     }
     let orderMs = NO_TIME;
     if (message !== undefined) {
-      // For ordering, limit a wrongly high event timestamp: normally to when the record was
-      // written, and for a known outlier to the event time of its original input partition.
+      // Cap the time by which the event is sorted, in case its timestamp is wrongly high. The cap
+      // is the time of the write to the repartition topic or, if the upstream task flagged the
+      // timestamp as an outlier, the event time of that task's input partition.
       const limitMs = message.isAhead ? message.partitionTimeMs : record.timestamp;
       orderMs = Math.max(message.watermarkMs, Math.min(message.timestamp, limitMs));
       writer.watermarkMs = Math.max(writer.watermarkMs, message.watermarkMs);

@@ -353,8 +353,8 @@ class GroupBuilder {
   reduce(name: string, reduce: Combine): Builder {
     callable('reduce(name, …)', reduce);
     const { codec } = this.#flow.step;
-    // Use only a `storedAs` serializer. The input topic's codec stores a value's original record
-    // bytes, which would be outdated if `reduce` mutates the value.
+    // Store the aggregate with a serializer only if the user set one with `storedAs`. The default
+    // would store the input record's original bytes, and lose changes that `reduce` makes in place.
     return this.#aggregate(name, reducing(reduce, codec?.kind === 'storedAs' ? codec : undefined));
   }
 
@@ -410,7 +410,7 @@ const isWithTable = (args: WithTable | WithStream): args is WithTable =>
 const isWithGlobal = (args: JoinArguments): args is WithGlobal =>
   args[0] instanceof GlobalTableBuilder;
 
-/** Lists the `defineTopic` topics that a stream's keys come from, with undefined for keys from anywhere else. */
+/** Lists the input topic definitions that a stream's keys come from. Computed or untyped keys give undefined. */
 const keySourcesOf = ({ step }: Flow): (Topic | undefined)[] =>
   upstreamOf(step, ({ inputs, changesKeys }) => (changesKeys ? [] : inputs)).flatMap(
     ({ reads, changesKeys }) =>

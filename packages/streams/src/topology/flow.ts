@@ -1,4 +1,4 @@
-/** The output of a step, and what is known about the partitions of its keys. */
+/** Appends steps to a topology, and tracks whether a stream is still partitioned by key or needs repartitioning. */
 import type { CreateOperator } from '../operators/operator.ts';
 import { readRepartitioned, repartition } from '../operators/stateless.ts';
 import type { Graph, InputTopic, Step } from './graph.ts';

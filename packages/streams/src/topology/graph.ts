@@ -26,7 +26,7 @@ export interface Step {
   readonly store?: string;
   /** How queries read the step's store. Undefined means that it cannot be queried. */
   readonly layout?: StoreLayout;
-  /** How later steps store the values that this step emits. */
+  /** The serializer for this step's output values, if they later go into a state store or a repartition topic. */
   readonly codec?: Codec;
   readonly changesKeys?: boolean;
   readonly hasTimers?: boolean;

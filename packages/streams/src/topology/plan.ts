@@ -27,9 +27,9 @@ export class Plan {
   readonly graph: Graph;
   readonly stages: Stage[] = [];
   readonly topics: Map<string, PlannedTopic> = new Map();
-  /** For each topic that feeds a window or timer, all input topics that feed the same steps. */
+  /** Maps each topic that feeds a window or timer to all input topics that feed that same window or timer. */
   readonly timePeers: Map<string, ReadonlySet<string>> = new Map();
-  /** The topics that change a table in which events are looked up. */
+  /** The topics that feed the table side of a stream-table join. */
   readonly tableTopics: ReadonlySet<string>;
   /** The partition count of each global table's topic. Topics that the application itself writes are left out. */
   readonly globalPartitions: Map<string, number | undefined> = new Map();
@@ -80,7 +80,7 @@ export class Plan {
     return false;
   }
 
-  /** Whether a branch with an async step merges with another before a stateful step, which could reorder events. */
+  /** Whether events could reach a stateful operator out of order, as a `mapAsync` stream merges with a faster one. */
   mayOvertake(stage: Stage): boolean {
     return this.graph.steps
       .filter(
