@@ -1,8 +1,8 @@
 /**
- * Sends the calls of `Admin`. Any broker accepts a call and forwards it to the active
- * controller. Failed calls are retried at other brokers until the deadline. If an answer was lost, the retry
- * may fail with "already exists" or "does not exist"; this then counts as success of the first attempt.
- * Without an active controller, calls that need it fail after 5 s, before anything is sent.
+ * Sends admin requests to any broker, which forwards them to the active controller. Failed requests
+ * are retried at other brokers until the deadline. If a response was lost and the retry fails with
+ * "already exists" (or "does not exist", for a deletion), the call counts as successful. Calls that
+ * need an active controller wait up to 5 s for one, and otherwise fail without being sent.
  */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -47,7 +47,7 @@ export class AdminCalls {
       attemptMs: ATTEMPT_MS,
     });
 
-  /** Waits for an active controller. Returns the options with the time that is left. */
+  /** Waits for an active controller. Returns the options, with `timeoutMs` reduced by the time spent waiting. */
   async controlled(
     what: string,
     { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions,
@@ -123,6 +123,6 @@ export function explainOldBroker(error: unknown, ability = 'move replicas'): nev
   throw new RelevoError('UNSUPPORTED_VERSION', message, { cause });
 }
 
-/** The broker gave a final answer to this call. */
+/** Whether the call failed with a non-retriable error code from a broker, rather than with a network error. */
 const isDefinite = (error: unknown): boolean =>
   error instanceof RpcError && error.code !== undefined && !ERRORS[error.code].retriable;

@@ -43,8 +43,8 @@ export interface NewTopic extends AdminCallOptions {
   /** If the topic already exists, succeed without changing it. Default: fail with TOPIC_ALREADY_EXISTS. */
   readonly ifNotExists?: boolean;
   /**
-   * Called for each setting that is accepted but has no effect, and if a broker has more replicas than Relevo is tested with.
-   * Default: the client logs a warning.
+   * Called with each warning from the cluster: that a setting has no effect, or that a broker now
+   * has more replicas than Relevo is tested with. Default: the client logs the warning.
    */
   readonly onWarning?: (warning: string) => void;
 }
@@ -60,7 +60,7 @@ export interface ConfigChange extends AdminCallOptions {
 
 export interface OffsetsQuery extends AdminCallOptions {
   readonly topic: string;
-  /** Default: all. */
+  /** The partitions whose offsets to list. Default: all. */
   readonly partitions?: readonly number[];
   /** Start or end of the log, or a time in ms since 1970 for the first record at or after it. Default: latest. */
   readonly at?: 'earliest' | 'latest' | number;
@@ -72,7 +72,7 @@ export interface RecordsDeletion extends AdminCallOptions {
   readonly topic: string;
   /** The partitions to delete records from. Default: all. */
   readonly partitions?: readonly number[];
-  /** Records below this offset are deleted; `latest`: all that exist when the call arrives. */
+  /** Records below this offset are deleted. `latest` deletes all records written so far. */
   readonly before: 'latest' | number;
 }
 
@@ -84,7 +84,7 @@ export interface ElectionRequest extends AdminCallOptions {
 }
 
 export interface LogDirsQuery extends AdminCallOptions {
-  /** Default: all. Topics that a broker has no replicas of are left out. */
+  /** The topics whose log sizes to report. Default: all. */
   readonly topics?: readonly string[];
 }
 
@@ -97,7 +97,7 @@ export interface TopicDeletionOptions extends AdminCallOptions {
 }
 
 export interface TopicPurgeOptions extends AdminCallOptions {
-  /** Chooses among deleted topics of the same name; see `listDeletedTopics`. Default: any. */
+  /** Selects one topic if several deleted topics have the same name; see `listDeletedTopics`. Default: any. */
   readonly topicId?: string | undefined;
 }
 

@@ -5,7 +5,7 @@ import type { RelevoError } from './errors.ts';
 
 export interface CreatedTopic {
   readonly topic: string;
-  /** Empty with `validateOnly`. */
+  /** The topic's id. It is empty if `validateOnly` kept the topic from being created. */
   readonly topicId: string;
   readonly partitions: number;
   readonly replicationFactor: number;
@@ -30,7 +30,7 @@ export interface DescribedPartition {
   readonly isr: readonly number[];
   /** Eligible leader replicas: not in sync, but with every acknowledged record. */
   readonly elr: readonly number[];
-  /** Replicas whose log is damaged or on a failing disk. The log of each broker says why. */
+  /** The ids of the brokers whose replica is damaged or on a failing disk. Their error logs give the reason. */
   readonly offline: readonly number[];
   /** The replicas that a running reassignment adds. Until it ends, `replicas` lists both old and new ones. */
   readonly adding: readonly number[];
@@ -42,15 +42,16 @@ export interface DescribedTopic {
   readonly topic: string;
   readonly topicId: string;
   /**
-   * The history that the topic's offsets belong to. A mirror's copy has that of its source. A promotion, a failover or a
-   * restore starts a new one. Store its id with any offset that you keep outside of the cluster.
+   * After a failover or restore, an offset may refer to another record than before. So these
+   * events, and a mirror's promotion, give the topic a new timeline id. A mirrored copy shares its
+   * source's timeline. Store the id with any offset that you keep outside of the cluster.
    */
   readonly timeline: Timeline;
   readonly partitions: readonly DescribedPartition[];
   readonly config: readonly {
     readonly name: string;
     readonly value: string;
-    /** False: set on the topic. */
+    /** False if the value is set on the topic itself. */
     readonly isDefault: boolean;
     /** `topic`, `broker` (the configuration of the broker that answered) or `default`; empty: not known. */
     readonly source: string;
@@ -63,7 +64,7 @@ export type DescribedCluster = DescribeClusterResponse;
 
 export interface ListedOffset {
   readonly partition: number;
-  /** -1: no record is that recent. For `latest`, the offset that the next record will get. */
+  /** The offset found, or -1 if no record is at or after the requested time. For `latest`, it is the log's end. */
   readonly offset: number;
   /** The timestamp of the record at `offset`; -1 for `earliest` and `latest`. */
   readonly timestamp: number;
@@ -72,7 +73,7 @@ export interface ListedOffset {
 
 export interface DeletedRecords {
   readonly partition: number;
-  /** The offset of the first record that is left, or of the next one. */
+  /** The partition's log start offset after the deletion. */
   readonly earliest: number;
 }
 

@@ -112,7 +112,7 @@ export interface AdminDeps {
 const RECEIPTS_TIMEOUT_MS = 10_000;
 /** The value of `DeleteRecordsPartition.before` that deletes all records. */
 const ALL_RECORDS = -1;
-/** Time limit until a change appears in this client's metadata. */
+/** How long an admin call waits for its change, such as a new topic, to appear in this client's metadata. */
 const SEEN_TIMEOUT_MS = 5_000;
 
 export class Admin {
@@ -273,8 +273,9 @@ export class Admin {
   }
 
   /**
-   * Brings a deleted topic back, with its records, settings, committed offsets and jobs. Rejects with TOPIC_ALREADY_EXISTS if
-   * the name is taken, UNKNOWN_TOPIC_OR_PARTITION if no such topic is kept, and INVALID_REQUEST if several are.
+   * Restores a deleted topic with its records, settings, committed offsets and jobs. Rejects with
+   * TOPIC_ALREADY_EXISTS if the name is taken, UNKNOWN_TOPIC_OR_PARTITION if no deleted topic has
+   * the name, and INVALID_REQUEST if several have it and no `topicId` is given.
    */
   async restoreTopic(topic: string, options: TopicRestoreOptions = {}): Promise<RestoredTopic> {
     checkTopic(topic);
@@ -362,8 +363,9 @@ export class Admin {
   }
 
   /**
-   * Changes settings while the brokers run: all of them, or none. Rejects with INVALID_CONFIG for an unknown setting or an
-   * invalid value, and with INVALID_REQUEST for a setting that needs a restart or must be the same on all brokers.
+   * Atomically changes settings of running brokers. Rejects with INVALID_CONFIG for an unknown
+   * setting or invalid value. Rejects with INVALID_REQUEST if a setting needs a restart, or if a
+   * cluster-wide setting is given for a single broker.
    */
   async alterBrokerSettings(options: BrokerSettingsChange): Promise<void> {
     checkSettingsChange(options);
@@ -517,10 +519,7 @@ export class Admin {
     return this.#groups.list(options.states ?? [], options);
   }
 
-  /**
-   * Members, offsets, lag, and why each partition is where it is. Rejects with GROUP_ID_NOT_FOUND if there is no such
-   * group.
-   */
+  /** Returns a group's members, assignment, offsets and lag. Rejects with GROUP_ID_NOT_FOUND for an unknown group. */
   async describeGroup(group: string, options: AdminCallOptions = {}): Promise<DescribedGroup> {
     checkGroup(group);
     checkCall('call of describeGroup', options);
@@ -544,8 +543,8 @@ export class Admin {
   }
 
   /**
-   * Says where the offsets would move, and moves them with `execute`, which rejects with NON_EMPTY_GROUP while the group has
-   * members. If one offset cannot be moved, none is.
+   * Resets a group's committed offsets, all or none. Without `execute: true`, it is a dry run that
+   * returns the new offsets. A real reset rejects with NON_EMPTY_GROUP if the group has members.
    */
   async resetGroupOffsets(options: OffsetReset): Promise<readonly ResetOffset[]> {
     checkReset(options);

@@ -47,7 +47,7 @@ export interface AnyBrokerAnswer<Response> {
   readonly retriedBlindly: boolean;
 }
 
-/** The last error, and whether an earlier attempt may have taken effect. */
+/** Thrown when a call gives up. `retriedBlindly` means that an unanswered attempt may have taken effect. */
 export class CallFailure extends Error {
   readonly error: unknown;
   readonly retriedBlindly: boolean;
@@ -78,12 +78,12 @@ export class AnyBroker {
     this.#next = Math.floor(ports.random.float() * 1024);
   }
 
-  /** Running calls fail before their next attempt. */
+  /** Makes all calls fail with `error` instead of starting another attempt. */
   close(error: RelevoError = closedError('the client')): void {
     this.#closedError = error;
   }
 
-  /** Rejects with a RelevoError. */
+  /** Sends the request to one broker after another until one answers. Rejects with a RelevoError. */
   async call<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
@@ -180,8 +180,8 @@ function unlessAborted<Response>(
 }
 
 /**
- * Brokers learn about a new topic or broker at different times, so a first "unknown" may be outdated. If it
- * persists this long, it is correct; a user who mistyped the name should not wait for the whole deadline.
+ * How long errors such as "unknown topic" are retried, because a broker may not have heard of a new
+ * topic yet. It is short, so that a mistyped name fails quickly.
  */
 const UNKNOWN_RETRY_TIMEOUT_MS = 500;
 

@@ -44,7 +44,7 @@ export interface PointCheck {
   readonly point: RestorePoint;
   /** The bytes verified so far. At the end, this is close to `point.bytes`. */
   readonly checkedBytes: number;
-  /** The damaged and missing objects. */
+  /** Describes each backup object that is damaged or missing in the object store. */
   readonly problems: readonly string[];
 }
 
@@ -76,7 +76,7 @@ export interface ClusterRestoreOptions extends PointRestoreOptions {
 export interface PointTopicOptions extends PointRestoreOptions {
   /** The name that the topic had at the restore point. */
   readonly topic: string;
-  /** The name of the new topic. Default: the same. */
+  /** The name of the new topic. Default: the value of `topic`. */
   readonly as?: string | undefined;
 }
 
@@ -127,7 +127,7 @@ export class BackupsAdmin {
     return this.#call(methods.createPoint, { allowPartial }, 'making a restore point', options);
   }
 
-  /** Lets the cluster download and check all records of a point. Damage is reported in `problems`. */
+  /** Makes the cluster download and check all records of a restore point. Damage is reported in `problems`. */
   async verify(point: string, options: PointCheckOptions = {}): Promise<PointCheck> {
     checkCall('call of backups.verify', options, { onProgress: true });
     checkFunction('onProgress', options.onProgress);

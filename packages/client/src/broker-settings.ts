@@ -8,9 +8,9 @@ import { RelevoError, callError } from './errors.ts';
 import { flag, list, text } from './options.ts';
 
 export interface BrokerSettingsQuery extends AdminCallOptions {
-  /** The broker to describe. Default: the whole cluster, with the configuration file of an arbitrary broker. */
+  /** The broker to describe. Default: the cluster-wide settings; values from files then come from any one broker. */
   readonly broker?: number | undefined;
-  /** Default: all. */
+  /** The names of the settings to describe. Default: all. */
   readonly names?: readonly string[];
 }
 
@@ -27,7 +27,7 @@ export interface BrokerSettingsChange extends AdminCallOptions {
 
 export interface BrokerSetting {
   readonly name: string;
-  /** Empty: not set. */
+  /** The value in effect, or an empty string if the setting has none. */
   readonly value: string;
   /** Where the value comes from: `broker`, `cluster`, `file` (also the environment and flags) or `default`. */
   readonly source: string;
@@ -36,9 +36,9 @@ export interface BrokerSetting {
   readonly meaning: string;
   /** The value from each source that sets one, in order of precedence. The first is in effect. */
   readonly sources: readonly { readonly source: string; readonly value: string }[];
-  /** In a description of the cluster: the brokers that have a value of their own. */
+  /** The per-broker overrides of this setting. They are listed when the whole cluster is described. */
   readonly brokers: readonly { readonly broker: number; readonly value: string }[];
-  /** Why the broker ignores a stored value; empty: it does not. */
+  /** If the broker ignores the value stored for this setting, this says why. Otherwise it is empty. */
   readonly note: string;
 }
 

@@ -28,7 +28,7 @@ export class BrokersAdmin {
     this.#calls = calls;
   }
 
-  /** Whether stopping the broker now would cost availability. Rejects with BROKER_ID_NOT_REGISTERED. */
+  /** Checks if the broker can stop without loss of availability. An unknown id gives BROKER_ID_NOT_REGISTERED. */
   async canStop(broker: number, options: AdminCallOptions = {}): Promise<StopCheck> {
     checkCall('call of brokers.canStop', options);
     const what = `asking whether broker ${checkBroker(broker)} can stop`;
@@ -73,7 +73,7 @@ export class BrokersAdmin {
     return this.#calls.call(BalancerService.decommissionBroker, request, what, options);
   }
 
-  /** What `decommission` would answer, without a change. Its `notes` say if the quorum would shrink. */
+  /** A dry run of `decommission`. The plan's `notes` say if the controller quorum would shrink. */
   async planDecommission(broker: number, options: DecommissionOptions = {}): Promise<MovePlan> {
     checkCall('call of brokers.planDecommission', options, { force: true });
     const what = `decommissioning broker ${checkBroker(broker)}`;
@@ -90,8 +90,9 @@ export class BrokersAdmin {
   }
 
   /**
-   * Resolves when the cluster no longer has the broker, even if this client was connected to that one only. Rejects with
-   * INVALID_REQUEST if it is not being decommissioned, or no longer, and with TIMED_OUT; the decommission goes on then.
+   * Waits until a decommissioned broker has left the cluster, even if it was this client's only
+   * connection. Rejects with INVALID_REQUEST if the decommission was cancelled or never began. A
+   * timeout rejects with TIMED_OUT, but does not stop the decommission.
    */
   async waitUntilRemoved(broker: number, options: ProgressOptions = {}): Promise<void> {
     checkCall('call of brokers.waitUntilRemoved', options, { onProgress: true });

@@ -1,16 +1,16 @@
 import type { Ports, Transport } from '@relevo/base/ports';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
-/** The SDK's connections to the outside world. `connect` creates real ones, the simulator its own. */
+/** The clock, timers, network and other I/O that the SDK uses. Simulation tests replace them with fakes. */
 export type ClientPorts = Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'cryptography'
 > & {
   readonly transport: Dialer;
   readonly codecs: CompressionCodecs;
-  /** Says what an address serves instead of gRPC, if that can be found out. */
+  /** Detects whether an address is a Kafka or HTTP port rather than a gRPC port. */
   readonly otherProtocolAt?: (address: string) => Promise<'Kafka' | 'HTTP' | undefined>;
 };
 
-/** A client connects to others and does not listen. */
+/** The part of the network transport that makes outgoing connections. */
 export type Dialer = Pick<Transport, 'dial' | 'probe'>;

@@ -1,6 +1,6 @@
 /** Tells readers and transactions about the time limit of `Relevo.close`. Without a limit, neither signal fires. */
 export interface CloseDeadline {
-  /** Fires shortly before the deadline: give up unfinished work, commit the rest, and leave the group. */
+  /** Fires shortly before the close deadline. Consumers then stop waiting for handlers, commit, and leave. */
   readonly near: AbortSignal;
   /** Fires at the deadline. After that, closing must not wait for anything. */
   readonly passed: AbortSignal;

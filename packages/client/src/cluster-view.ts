@@ -35,7 +35,7 @@ export interface TopicView {
   readonly name: string;
   readonly topicId: string;
   readonly partitionCount: number;
-  /** By partition number; undefined if nothing is known about it yet. */
+  /** Indexed by partition number. An entry is undefined until that partition's metadata has arrived. */
   readonly partitions: readonly (PartitionView | undefined)[];
 }
 
@@ -81,7 +81,7 @@ interface MutableChange {
   brokersChanged: boolean;
 }
 
-/** What the SDK knows about the cluster. It never returns to an older leader epoch (invariant C3). */
+/** The client's cached cluster metadata. A partition's leader epoch never decreases here (invariant C3). */
 export class ClusterView {
   readonly #brokers = new Map<BrokerId, KnownBroker>();
   readonly #byName = new Map<string, MutableTopic>();
@@ -159,7 +159,7 @@ export class ClusterView {
     return this.apply({ ...metadata, full, topics: known, deletedTopicIds: [] });
   }
 
-  /** Applies the current leader from an error; ignored if it is not newer. */
+  /** Stores the partition leader that a broker named in an error response, if its epoch is newer than ours. */
   applyHint(topicId: string, partition: number, hint: CurrentLeader): ViewChange {
     const topic = this.#byId.get(topicId);
     const known = topic?.partitions[partition];

@@ -1,10 +1,10 @@
 /**
- * Tells the user when the whole cluster is out of reach, and when it is back. The failure of a single broker
- * is no news: the client moves on to another one within a second.
+ * Tells the application when the whole cluster becomes unreachable, and when it is back. The
+ * failure of a single broker is not reported, because the client switches to another within a
+ * second.
  *
- *   connected --no answer from any broker for 3 s--> disconnected --an answer--> connected
- *
- * The metadata watch hears from its broker every 500 ms. So a timer only runs while there is no watch.
+ * The client counts as disconnected when no broker has answered for 3 s. The timer for that runs
+ * only while there is no metadata stream, because an open stream delivers a message every 500 ms.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
@@ -19,7 +19,7 @@ export type ConnectionStatus =
       readonly state: 'disconnected';
       /** When a broker last answered, ms since 1970 UTC. */
       readonly sinceMs: number;
-      /** The last error of each broker, or that the client is closed. */
+      /** Why the client is disconnected: the last error from each broker, or "the client is closed". */
       readonly reason: string;
     };
 
@@ -90,7 +90,7 @@ export class StatusKeeper {
     this.#timer = this.#lookIn(SILENCE_MAX_MS - this.#silentMs());
   }
 
-  /** Marks the client as disconnected. Listeners are called only if it has stopped because of a `failure`. */
+  /** Marks the client as disconnected. Listeners are notified only if `failure`, a fatal error, is given. */
   close(failure?: string): void {
     this.#deps.connections.onLeaderAnswer = undefined;
     this.#timer?.cancel();

@@ -12,9 +12,12 @@ import { SeenStarts } from './seen-starts.ts';
 
 /** If connecting takes longer than this, the link counts as slow, and the client's internal timeouts grow. */
 const FAST_MS = 250;
-/** The round trips of a new connection until its first answer: TCP, TLS 1.2, HTTP/2, SCRAM and the call. */
+/** How many round trips a new connection needs until its first response: TCP, TLS 1.2, HTTP/2, SCRAM, the call. */
 const CONNECT_ROUND_TRIPS = 7;
-/** The calls that reconnect a disconnected client. They omit the cluster id, in case the cluster was replaced. */
+/**
+ * The calls with which a disconnected client reconnects. They omit the expected cluster id, so that
+ * they also succeed if a new cluster now runs at the same addresses.
+ */
 const SEARCH_PATHS = new Set([MetadataService.watchMetadata.path, LoginService.authenticate.path]);
 
 export class Connections {
@@ -40,7 +43,7 @@ export class Connections {
     this.connectMs = connectMs;
   }
 
-  /** Extends an internal timeout by the measured time to connect, if the link is slow. */
+  /** Returns `timeoutMs`. On a slow network, it adds the time that opening a connection has taken. */
   allowing(timeoutMs: number): number {
     return this.#slowMs > FAST_MS ? timeoutMs + Math.ceil(this.#slowMs) : timeoutMs;
   }
@@ -50,14 +53,14 @@ export class Connections {
     return this.#slowMs > FAST_MS ? this.#watched : undefined;
   }
 
-  /** Records that the metadata watch at `address` got its first answer after `tookMs`. */
+  /** Records that the metadata stream from `address` delivered its first message `tookMs` after it was opened. */
   connected(address: string, tookMs: number): void {
     this.#watched = address;
     this.#slowMs = Math.min(Math.max(this.#slowMs, tookMs), this.connectMs);
     this.answeredIn(tookMs);
   }
 
-  /** The metadata watch of this address has ended. */
+  /** Records that the metadata stream from the broker at `address` has ended. */
   lost(address: string): void {
     if (this.#watched === address) this.#watched = undefined;
   }
@@ -72,7 +75,7 @@ export class Connections {
     this.#slowMs = Math.min(this.#slowMs, CONNECT_ROUND_TRIPS * tookMs);
   }
 
-  /** Connects on first use. */
+  /** Returns the gRPC channel to a broker, and creates it on first use. */
   channel(address: string): Channel {
     const known = this.#channels.get(address);
     if (known !== undefined) return known;
@@ -86,7 +89,7 @@ export class Connections {
     return channel;
   }
 
-  /** Closes the channels to all other addresses. */
+  /** Closes every channel whose address is not in `addresses`. */
   keepOnly(addresses: ReadonlySet<string>): void {
     for (const [address, channel] of this.#channels) {
       if (addresses.has(address)) continue;

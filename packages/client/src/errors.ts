@@ -36,7 +36,7 @@ export const OWN_ERRORS: Readonly<Record<OwnErrorCode, string>> = {
 };
 
 export interface RelevoErrorMore extends ErrorOptions {
-  /** Default: false. */
+  /** Whether the failed operation may have taken effect anyway. Default: false. */
   readonly outcomeUnknown?: boolean;
   /** Only with LOG_TRUNCATED. */
   readonly truncation?: Truncation;
@@ -84,13 +84,13 @@ export function brokerError(what: string, error: number, message: string): Relev
   return new RelevoError(code, `${what}: ${message === '' ? ERRORS[code].meaning : message}`);
 }
 
-/** Converts what a callback of the application has thrown. */
+/** Wraps an error from an application callback in a HANDLER_FAILED error, unless it is already a RelevoError. */
 export function callbackError(name: string, cause: unknown): RelevoError {
   if (cause instanceof RelevoError) return cause;
   return new RelevoError('HANDLER_FAILED', `${name} failed: ${messageOf(cause)}`, { cause });
 }
 
-/** Converts the error of a failed call. */
+/** Converts any error, such as a gRPC failure, to a RelevoError. `what` names the operation in the message. */
 export function callError(what: string, error: unknown, outcomeUnknown = false): RelevoError {
   if (error instanceof RelevoError) return error;
   if (!(error instanceof RpcError)) {
@@ -124,7 +124,7 @@ export function isRetriable(error: unknown): boolean {
 export const isLoginRefusal = (error: RpcError | undefined): boolean =>
   error?.status === 'UNAUTHENTICATED' || error?.code === 'ILLEGAL_SASL_STATE';
 
-/** False if the broker said that it did nothing; true if the answer may have been lost. */
+/** Whether a failed request may have taken effect anyway, as after a timeout or a broken connection. */
 export const mayHaveHappened = (error: unknown): boolean =>
   !(error instanceof RpcError) || error.code === undefined || error.code === 'REQUEST_TIMED_OUT';
 

@@ -1,4 +1,4 @@
-/** What a client counts, for `Relevo.metrics`. */
+/** The counters behind `Relevo.metrics`. */
 import type { TopicPartition } from './topic-partition.ts';
 
 /** Upper bounds of the histogram of acknowledgement times, ms. */
@@ -17,7 +17,7 @@ export interface ClientMetrics {
   readonly recordsFailed: number;
   /** Batches that were sent again. */
   readonly batchesRepeated: number;
-  /** Accepted records that are not acknowledged yet. */
+  /** The size of the produced records that are waiting to be acknowledged. */
   readonly bufferedBytes: number;
   /** Time from the first record of a batch to its acknowledgement, per batch. */
   readonly acknowledgements: AcknowledgementTimes;

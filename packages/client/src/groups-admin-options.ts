@@ -7,11 +7,11 @@ import type { TopicPartition } from './topic-partition.ts';
 
 export interface TopicPartitions {
   readonly topic: string;
-  /** Default: all. */
+  /** The partition numbers. Default: all partitions of the topic. */
   readonly partitions?: readonly number[];
 }
 
-/** A time (ms since 1970) means the first record at or after it. `shiftBy` counts from the committed offset. */
+/** Where to reset offsets to. `timestamp` is in ms since 1970; `shiftBy` is added to the committed offset. */
 export type ResetPosition =
   | 'earliest'
   | 'latest'
@@ -22,7 +22,7 @@ export type ResetPosition =
 
 export interface ExactOffset extends TopicPartition {
   readonly offset: number;
-  /** Default: none. */
+  /** The metadata to commit with the offset. Default: none. */
   readonly metadata?: string;
 }
 

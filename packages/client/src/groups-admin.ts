@@ -1,4 +1,4 @@
-/** Admin calls for groups. Any broker answers: it asks the coordinators of the groups and the leaders of the partitions. */
+/** Admin calls for groups. They go to any broker, which gets the data from coordinators and partition leaders. */
 import { Buffer } from 'node:buffer';
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
@@ -24,7 +24,7 @@ export interface ListedGroup {
   readonly group: string;
   /** `consumer`, `classic` (members that use Kafka's older protocol), `share` (a queue), or `offsets`: it never had members. */
   readonly type: string;
-  /** `Stable`: all partitions are where they belong; `Empty`: no members; others: it is rebalancing. */
+  /** `Stable`, or `Empty` if the group has no members. Any other state means that it is rebalancing. */
   readonly state: string;
   readonly members: number;
   /** The broker that coordinates the group. */
@@ -42,7 +42,7 @@ export interface DescribedMember {
   /** Undefined: not a static member. */
   readonly instanceId: string | undefined;
   readonly clientId: string;
-  /** The address that it connects from. */
+  /** The address that the member connects from. */
   readonly host: string;
   readonly rack: string | undefined;
   readonly memberEpoch: number;
@@ -52,7 +52,7 @@ export interface DescribedMember {
   readonly owned: readonly TopicPartition[];
   readonly target: readonly TopicPartition[];
   readonly joinedMs: number;
-  /** Time since its last heartbeat, ms. */
+  /** The time since the member's last heartbeat, in ms. */
   readonly silentMs: number;
   /** Whether the member has lost its connection. Unless it reconnects, it is soon removed from the group. */
   readonly isDisconnected: boolean;
@@ -63,7 +63,7 @@ export interface DescribedGroupPartition extends TopicPartition {
   readonly offset: number | undefined;
   readonly committedMs: number;
   readonly metadata: string;
-  /** Undefined: the leader did not answer. */
+  /** The partition's first offset; undefined if its leader did not answer. */
   readonly logStartOffset: number | undefined;
   readonly highWatermark: number | undefined;
   /** Records that the group has not read yet; undefined: not known. */
@@ -87,13 +87,13 @@ export interface BlockingTransaction {
   /** Undefined if no coordinator knows the transaction, or you are not authorized to describe it. */
   readonly transactionalId: string | undefined;
   readonly producerId: number;
-  /** The offset and the time at which the transaction began in this partition. */
+  /** The offset of the transaction's first record in this partition. */
   readonly firstOffset: number;
   readonly sinceMs: number;
 }
 
 export interface GroupStall {
-  /** Ms since 1970. */
+  /** When the group got stuck at this record, in ms since 1970. */
   readonly sinceMs: number;
   readonly offset: number;
   readonly key: Buffer | undefined;
@@ -107,7 +107,7 @@ export interface Rebalance {
   readonly reason: string;
   readonly movedPartitions: number;
   readonly waits: readonly {
-    /** The member that gave up partitions. */
+    /** The member from which this rebalance revoked partitions. */
     readonly memberId: string;
     /** The new owner of the partitions, which had to wait until `memberId` gave them up. */
     readonly forMemberId: string;
@@ -128,7 +128,7 @@ export interface DescribedGroup extends Omit<ListedGroup, 'members'> {
 export interface ResetOffset extends TopicPartition {
   /** The committed offset before the reset; undefined if there was none. */
   readonly before: number | undefined;
-  /** The offset after the reset; undefined if it cannot be moved. */
+  /** The committed offset after the reset; undefined if the reset failed for this partition. */
   readonly after: number | undefined;
   readonly error: RelevoError | undefined;
   /** A human-readable remark on the new offset; empty if there is none. */
@@ -196,7 +196,8 @@ export class GroupsAdmin {
     const offsets = planned.flatMap(({ topic, partition, after }) =>
       after === undefined ? [] : [{ topic, partition, offset: after }],
     );
-    // For a consumer group, send even an empty reset, so that it fails if the group has members.
+    // With no offsets to change, skip the request only for a queue. For a consumer group, send it
+    // anyway, so that the caller gets an error if the group has members.
     if (offsets.length === 0 && this.#methods !== GroupAdminService) return planned;
     const { group } = reset;
     const done = await this.#reset({ group, to: { offsets }, execute }, options);
@@ -240,7 +241,7 @@ export class GroupsAdmin {
   }
 }
 
-/** Ignores the refusal if an earlier attempt, whose answer was lost, has made the change. */
+/** Ignores an error such as "group not found" on a retry, because the unanswered first attempt did the deletion. */
 const unlessDoneBefore =
   (refusal: ErrorCode) =>
   (error: unknown): void => {

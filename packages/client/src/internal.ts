@@ -1,6 +1,6 @@
 /**
- * `@relevo/client/internal`: what Relevo's own packages use of the SDK besides its public API. It may change in any
- * release, so the published streams and connectors require the SDK of their own version.
+ * `@relevo/client/internal`: non-public exports for Relevo's own packages. They may change in any
+ * release, so the streams and connector packages require the exact same version of the SDK.
  */
 export { loggerWith } from './client-logger.ts';
 export type { ClientPorts } from './client-ports.ts';

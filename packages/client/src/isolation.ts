@@ -8,7 +8,7 @@ import { oneOf } from './options.ts';
  */
 export type Isolation = 'read_committed' | 'read_uncommitted';
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates the `isolation` option. Throws INVALID_ARGUMENT. */
 export const checkedIsolation = (isolation: Isolation): Isolation =>
   oneOf('isolation', isolation, ['read_committed', 'read_uncommitted']);
 

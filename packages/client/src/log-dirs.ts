@@ -1,4 +1,4 @@
-/** The sizes of the logs on each broker. A broker knows only its own, so each of them is asked. */
+/** Collects the sizes of the partition logs. It asks every broker, because each knows only its own. */
 import { RpcError } from '@relevo/base/ports';
 import { AdminService, describeLogDirsRequest } from '@relevo/rpc/gen/client/admin';
 import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
@@ -19,11 +19,11 @@ export interface LogSize {
   /** Why the log cannot be used, or is not open yet; then the sizes are 0. Undefined: it is in use. */
   readonly unavailable: string | undefined;
   /**
-   * How much of the size retention keeps only because a group has not read it (`group.protects.retention`). Only the leader
-   * of the partition knows; 0 in other logs.
+   * The bytes that retention would have deleted, but keeps because a consumer group has not read
+   * them (`group.protects.retention`). It is 0 on followers.
    */
   readonly keptBytes: number;
-  /** The slowest of the groups whose unread records hold back retention. Undefined if none does, or it is unknown. */
+  /** The slowest consumer group for which retention keeps unread records. Undefined if there is none, or unknown. */
   readonly keptFor: string | undefined;
 }
 
@@ -32,9 +32,9 @@ export interface LogDir {
   readonly broker: number;
   /** Path on the broker's machine; empty if the broker did not answer. */
   readonly directory: string;
-  /** Free space on its disk. */
+  /** The free space on the disk that holds the data directory. */
   readonly freeBytes: number;
-  /** The sum over the logs in the result. */
+  /** The total size of the partition logs listed in `logs`. */
   readonly sizeBytes: number;
   readonly logs: readonly LogSize[];
   /** Why the broker did not answer. */

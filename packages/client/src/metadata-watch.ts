@@ -6,14 +6,14 @@ import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
 import type { ClientPorts } from './client-ports.ts';
 import type { Connections } from './connections.ts';
 
-/** Twice the interval at which a watched broker sends messages. */
+/** The metadata stream counts as dead after this long without a message. Brokers send one every 500 ms. */
 const SILENCE_MS = 1_000;
 /** An extra wait after `SILENCE_MS`, so that pending messages are read first if this process was blocked. */
 const SECOND_LOOK_MS = 50;
 
 interface WatchEvents {
   onUpdate(update: MetadataUpdate): void;
-  /** The first message is late. The stream stays open, because the link may only be slow. */
+  /** Called if the broker's first metadata message is overdue. The stream stays open, as the network may be slow. */
   onLate(reason: string): void;
   /** Called once, as the last event. */
   onEnd(reason: string, error?: RpcError): void;

@@ -98,7 +98,7 @@ export class Metadata {
   /** The error message for each bootstrap address that turned out to be a Kafka or HTTP port instead of gRPC. */
   readonly #wrongPorts = new Map<string, string>();
   readonly #portsInCheck = new Set<string>();
-  /** The errors before the first answer, by address. An address that is only slow has none. */
+  /** The error from each bootstrap address during the initial `connect`. Timeouts are not recorded. */
   readonly #firstErrors = new Map<string, string>();
   #watch: Watch | undefined;
   /** Metadata streams, by address, that have not answered yet. They stay open while other brokers are tried. */
@@ -110,7 +110,7 @@ export class Metadata {
   #tries = 0;
   #nextRefreshMs = -Infinity;
   #refreshing = false;
-  /** Set if another broker had newer metadata than the one that streams it to us: that newer version. */
+  /** A metadata version that the last refresh got from another broker, and that our metadata stream then lacked. */
   #aheadVersion: number | undefined;
   #closed = false;
 
@@ -152,7 +152,7 @@ export class Metadata {
     this.#listeners.clear();
   }
 
-  /** Throws if the client was closed, or has stopped by itself. */
+  /** Throws if the client was closed, or was stopped by a fatal error. */
   checkOpen(): void {
     if (this.#closed) throw this.#failure ?? closedError('the client');
   }
@@ -246,7 +246,8 @@ export class Metadata {
       this.#publish(this.view.applyMetadata(metadata, false));
       const found = this.view.topic(name);
       if (found !== undefined) return found;
-      // LEADER_NOT_AVAILABLE means that the broker has no controller, so the topic may still exist.
+      // A broker that cannot reach the controller answers LEADER_NOT_AVAILABLE. The topic may exist
+      // in that case, so keep asking.
       const told = metadata.topics.find((topic) => topic.name === name);
       checkDescribed(told);
       const isSure = told === undefined || errorCodeOf(told.error) !== 'LEADER_NOT_AVAILABLE';
@@ -260,12 +261,12 @@ export class Metadata {
     }
   }
 
-  /** False: the brokers that answer know no active controller. */
+  /** Whether the latest metadata names an active controller. */
   get hasController(): boolean {
     return this.view.controllerId >= 0;
   }
 
-  /** Waits until there is an active controller, at most 5 s. Rejects with TIMED_OUT; nothing was done then. */
+  /** Waits up to 5 s for the cluster to have an active controller. Rejects with TIMED_OUT if it has none by then. */
   async untilController(what: string, { timeoutMs, signal }: WaitForTopic): Promise<void> {
     const { clock, timers } = this.#ports;
     const endMs = clock.monotonicMs() + Math.min(timeoutMs, CONTROLLER_WAIT_MS);
@@ -295,7 +296,7 @@ export class Metadata {
     return new RelevoError('TIMED_OUT', message, { outcomeUnknown });
   }
 
-  /** Waits for a change of the view, at most `ms`. Rejects with ABORTED. */
+  /** Resolves at the next metadata change, or after `ms`. Rejects with ABORTED if the signal is aborted. */
   async nextChange(ms: number, signal?: AbortSignal): Promise<void> {
     const { timers } = this.#ports;
     const change = deferred<void>();
@@ -445,7 +446,7 @@ export class Metadata {
     this.#retryTimer = this.#ports.timers.after(waitMs, () => this.#watchNext());
   }
 
-  /** Moves the metadata stream to another broker if it still lacks a version that the previous refresh saw. */
+  /** Moves our metadata stream to another broker if the current one has lagged since the previous refresh. */
   #switchIfBehind(version: number): void {
     const watched = this.#watch?.version ?? 0;
     if (this.#aheadVersion !== undefined && watched < this.#aheadVersion) {
@@ -467,7 +468,7 @@ export class Metadata {
     for (const listener of [...this.#listeners]) listener(change);
   }
 
-  /** Fails `connect` if all addresses refuse or fail TLS. Waiting would hide a wrong address or a stopped cluster. */
+  /** Fails `connect` without waiting for its timeout if all addresses refuse the connection, or all fail TLS. */
   #failIfRefused(): void {
     this.#mustFailFast = false;
     if ([...this.#firstErrors.values()].every((reason) => reason.includes(TLS_REFUSED))) {

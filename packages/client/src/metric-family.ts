@@ -1,9 +1,9 @@
 /**
- * Adds metrics to a registry of prom-client. The SDK does not depend on prom-client: a registry accepts any object that has
- * a metric's `name` and `get`.
+ * Adds metrics to a prom-client registry. That needs no dependency on prom-client, because a
+ * registry accepts any object with `name` and `get`.
  *
- * All sources of a process share one set of metrics per registry, because a registry accepts each name once. Their labels
- * tell them apart; values with equal labels are added.
+ * A registry accepts each metric name only once, so all clients in a process share the metric
+ * objects. Labels tell the clients apart, and values with equal labels are summed.
  */
 import { checkMethods } from './options.ts';
 
@@ -32,7 +32,7 @@ export interface Definition<Metrics> {
   readonly read: (metrics: Metrics) => readonly Value[];
 }
 
-/** Returns a function that removes the source from the metrics. */
+/** Adds the metrics of `source`, such as a client, to a registry. Returns a function that removes them. */
 export type Register<Metrics> = (
   registry: MetricsRegistry,
   source: Source<Metrics>,
@@ -68,8 +68,7 @@ function metricOf<Metrics>(
   sources: Map<Source<Metrics>, Labels>,
 ): object {
   const metric = {
-    // In OpenMetrics mode, prom-client overwrites `name` for counters, so `get` must read it from
-    // here.
+    // prom-client changes a counter's `name` in OpenMetrics mode, so `get` returns `metric.name`.
     name,
     help,
     type,

@@ -61,7 +61,7 @@ export class MirrorsAdmin {
     this.#deps = deps;
   }
 
-  /** Checks the source and starts to copy. With `validateOnly`, it only returns the report. */
+  /** Checks the source cluster and starts mirroring it. With `validateOnly`, it only returns the plan. */
   async create(
     name: string,
     definition: MirrorDefinition,
@@ -74,7 +74,10 @@ export class MirrorsAdmin {
     return this.#call(methods.createMirror, request, `creating mirror "${name}"`, options);
   }
 
-  /** Replaces the given sections of a mirror's definition, credentials included. `registry: {}` removes that one. */
+  /**
+   * Replaces a mirror's `source`, `registry` or `options`, each as a whole, including credentials.
+   * `registry: {}` removes the schema registry from the mirror.
+   */
   async alter(
     name: string,
     parts: MirrorDefinition,
@@ -192,7 +195,7 @@ export class MirrorsAdmin {
     });
   }
 
-  /** Plans the promotion of mirrored topics. With `execute`, it resolves when they are complete and writable. */
+  /** Ends the mirroring of topics once they are fully copied, and makes them writable. A dry run without `execute`. */
   async promote(
     name: string,
     options: Watched<wire.PromoteMirrorRequest, wire.MirrorStatus> = {},
@@ -209,9 +212,9 @@ export class MirrorsAdmin {
   }
 
   /**
-   * Like `promote`, but first blocks writes to the topics in the source cluster, which must be
-   * Relevo. So its clients may still be running. `cancel` aborts an unfinished switch, and unblocks
-   * writes.
+   * Like `promote`, but first blocks writes to the topics in the source cluster, so you need not
+   * stop its producers. The source must be a Relevo cluster. With `cancel: true`, this aborts an
+   * unfinished switch and unblocks the writes.
    */
   async switch(
     name: string,
@@ -261,9 +264,9 @@ export class MirrorsAdmin {
   }
 
   /**
-   * Makes mirrored topics writable. Unless `asCopied` is set, they are truncated to the last point
-   * in time that was fully copied. Returns each topic's last known lag and aborted transactions,
-   * and in `handover` that point in time and which of the truncated records were saved.
+   * Makes mirrored topics writable without waiting for the source. Unless `asCopied` is set, they
+   * are first truncated to the last point in time that was fully copied. Returns each topic's last
+   * known lag and aborted transactions. Its `handover` says where it was cut, and what was saved.
    */
   async failover(
     name: string,
@@ -286,7 +289,7 @@ export class MirrorsAdmin {
     return (await this.#call(methods.resyncMirror, request, what, options)).topics;
   }
 
-  /** Returns the names of the topics that were deleted with the mirror. */
+  /** Deletes a mirror, and with `deleteTopics` its copied topics too. Returns the names of the deleted topics. */
   async delete(
     name: string,
     options: Options<wire.DeleteMirrorRequest> = {},
@@ -295,7 +298,7 @@ export class MirrorsAdmin {
     const what = `deleting mirror "${name}"`;
     const { deleteTopics: _deleteTopics, timeoutMs = WORK_MS, ...rest } = options;
     const within = { ...rest, timeoutMs };
-    // Get the topic names first: after a lost response, the retry cannot return them any more.
+    // Get the topic names now. If the deletion's response is lost, a retry finds the mirror gone.
     const known = request.deleteTopics ? (await this.status(name, within)).topics : [];
     const answer = await this.#calls
       .change(methods.deleteMirror, request, what, within, 'MIRROR_NOT_FOUND')
@@ -354,7 +357,7 @@ export class MirrorsAdmin {
     return (await answer.catch(explainNoMirrors)).mirrors;
   }
 
-  /** Waits until the plan's mirrored topics are writable. Returns the plan, with any new warnings about them. */
+  /** Waits until the topics being promoted are writable. Returns `plan`, plus the warnings that arose meanwhile. */
   async #carriedOut(
     name: string,
     plan: wire.MirrorPlan,

@@ -28,7 +28,7 @@ export interface MoveTarget extends TopicPartition {
 
 export interface NewMoves extends ThrottledOptions {
   readonly partitions: readonly MoveTarget[];
-  /** Refuse a target with another number of replicas. Default: false. */
+  /** Whether to reject a reassignment that changes a partition's number of replicas. Default: false. */
   readonly keepReplicationFactor?: boolean;
 }
 
@@ -39,7 +39,7 @@ export interface MovesCancellation extends AdminCallOptions {
 export interface ReplicationFactorChange extends ThrottledOptions {
   readonly topic: string;
   readonly replicationFactor: number;
-  /** Also go below the topic's min.insync.replicas. Default: false. */
+  /** Whether to allow a replication factor below the topic's `min.insync.replicas`. Default: false. */
   readonly force?: boolean;
 }
 
@@ -49,16 +49,16 @@ export interface RebalanceOptions extends ThrottledOptions {
 }
 
 export interface MovesQuery extends AdminCallOptions {
-  /** Default: all. */
+  /** Only the replica moves of these topics. Default: all. */
   readonly topics?: readonly string[];
 }
 
 export interface ProgressOptions {
-  /** Default: no limit. The wait also fails if the cluster does not answer for a minute. */
+  /** How long to wait. Default: no limit, but the wait fails if the cluster does not answer for a minute. */
   readonly timeoutMs?: number;
   /** Ends the wait, not the moves. */
   readonly signal?: AbortSignal;
-  /** Called about twice a second while there is something to wait for. */
+  /** Called about twice a second with the replica moves that are still unfinished. */
   readonly onProgress?: (moves: ListedMoves) => void;
 }
 
@@ -67,7 +67,7 @@ export type MovesWait = ProgressOptions & Pick<MovesQuery, 'topics'>;
 /** Calls that the active controller answers, for `admin.moves` and `admin.brokers`. */
 export interface ControllerCalls {
   readonly ports: ClientPorts;
-  /** Sends a change, with retries. The change must be safe to repeat. */
+  /** Sends a request that modifies the cluster. It is retried, so it must be idempotent. */
   readonly call: Call;
   readonly read: Call;
 }
@@ -130,7 +130,7 @@ export class MovesAdmin {
     return results.map(({ topic, partition }) => ({ topic, partition }));
   }
 
-  /** Starts the moves that give all partitions of a topic this many replicas. Rejects with INVALID_REPLICATION_FACTOR. */
+  /** Starts to change a topic's replication factor. Rejects with INVALID_REPLICATION_FACTOR if it is not allowed. */
   async setReplicationFactor(options: ReplicationFactorChange): Promise<MovePlan> {
     const names = { topic: true, replicationFactor: true, force: true } as const;
     const bytesPerSecond = checkThrottled('call of moves.setReplicationFactor', options, names);
@@ -172,8 +172,9 @@ export class MovesAdmin {
   }
 
   /**
-   * Resolves when no move, rebalance or decommission is left; with `topics`, when none of their moves runs. Brokers and controllers may
-   * fail or leave meanwhile. Rejects with TIMED_OUT; the moves go on.
+   * Waits until all replica moves, rebalances and decommissions have ended; with `topics`, only for
+   * the running moves of those topics. The wait survives broker and controller failures. A timeout
+   * rejects with TIMED_OUT, but does not stop the moves.
    */
   async wait(options: MovesWait = {}): Promise<void> {
     checkCall('call of moves.wait', options, { topics: true, onProgress: true });

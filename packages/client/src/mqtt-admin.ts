@@ -8,11 +8,11 @@ import type { ControllerCalls } from './moves-admin.ts';
 import { text, wholeWithin } from './options.ts';
 
 export interface MqttClientsQuery extends AdminCallOptions {
-  /** A part of the client id or user. Default: all. */
+  /** Only clients whose id or user name contains this text. Default: all. */
   readonly search?: string | undefined;
   /** The last client id of the page before. */
   readonly after?: string | undefined;
-  /** 1 to 1,000. Default: 100. */
+  /** The most clients to return, 1 to 1,000. Default: 100. */
   readonly limit?: number | undefined;
 }
 

@@ -37,7 +37,7 @@ export interface OffsetQuery {
 }
 
 export interface FoundOffset {
-  /** -1: no record is that recent. */
+  /** The offset found, or -1 if no record is at or after the requested timestamp. */
   readonly offset: number;
   /** The timestamp of the record at `offset`; -1 for the start or end of a log. */
   readonly timestamp: number;
@@ -45,10 +45,10 @@ export interface FoundOffset {
 }
 
 export interface OffsetLookupOptions {
-  /** Infinity: until the signal fires. */
+  /** How long to keep retrying the lookup. With Infinity, it goes on until `signal` is aborted. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
-  /** Give up after 5 s if there is no active controller: then leaders that are down are not replaced. */
+  /** Whether to give up after 5 s if there is no active controller, as no new leader can be elected without one. */
   readonly needsController?: boolean;
   /** Sends the request to one leader. Make it with `listingOf` or `deletionOf`. */
   readonly ask: AskLeader;
@@ -56,7 +56,7 @@ export interface OffsetLookupOptions {
   readonly onRefused?: (query: OffsetQuery, code: ErrorCode, message: string) => void;
 }
 
-/** Asks the leader of these partitions. */
+/** Sends one ListOffsets or DeleteRecords request to a leader, and returns an offset for each partition. */
 export type AskLeader = (
   channel: Channel,
   partitions: readonly ListOffsetsPartition[],
@@ -221,7 +221,7 @@ async function askLeader(
 const isTimeout = (error: unknown): boolean =>
   error instanceof RpcError && error.code === undefined && error.status === 'DEADLINE_EXCEEDED';
 
-/** Returns an error's message. A timeout's is replaced, as its warning about possible effects does not fit a read. */
+/** Describes why a read-only call failed. It avoids the usual timeout text, which warns of a possible effect. */
 export const whyNotRead = (error: unknown): string =>
   isTimeout(error) ? 'the broker did not answer in time' : messageOf(error);
 

@@ -5,7 +5,7 @@ import type { Activity } from './health/health.ts';
 
 interface Reader {
   close(): Promise<void>;
-  /** Resolves when closing is complete. Only readers whose `close` can resolve earlier have it. */
+  /** Resolves when a group consumer has fully closed, which can be later than its `close()` resolves. */
   readonly closed?: Promise<void>;
 }
 
@@ -35,7 +35,7 @@ export class OpenReaders {
     return [...this.#labels.values()].filter(({ isMember }) => isMember);
   }
 
-  /** What the open readers are doing, and the members that have failed. */
+  /** Returns the health of all open consumers and workers, and of group members that an error has closed. */
   activities(): (ReaderLabel & Activity)[] {
     const all = [...this.#labels.values()].map(({ activity, ...label }) => ({
       ...label,
@@ -65,7 +65,7 @@ export class OpenReaders {
     );
   }
 
-  /** `error`: why a member has stopped. */
+  /** Unregisters a closed consumer or worker. If it failed, `error` is kept for health checks. */
   delete(reader: Reader, error?: RelevoError): void {
     if (error !== undefined && error.code !== 'ABORTED') this.#noteFailure(reader, error);
     this.#labels.delete(reader);

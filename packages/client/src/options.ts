@@ -10,7 +10,7 @@ import { foreignNameHint } from './foreign-names.ts';
 /** The upper limit of most timeouts. */
 export const DAY_MS = 86_400_000;
 
-/** Lists every name of an options type; the compiler reports a missing one. */
+/** An object with every key of `Options`, for checking option names at run time. The compiler keeps it complete. */
 export type NamesOf<Options> = Readonly<Record<keyof Options, true>>;
 
 const SHOWN_CHARACTERS_MAX = 80;
@@ -100,7 +100,7 @@ export function checkMethods<Value extends object>(
   if (value === undefined) return;
   const isObject = typeof value === 'object' && value !== null;
   if (isObject && methods.every((method) => typeof value[method] === 'function')) return;
-  // For example `serializers.json` instead of `serializers.json()`.
+  // A likely mistake is to pass `serializers.json` instead of `serializers.json()`.
   const hint = typeof value === 'function' ? ': did you forget to call it?' : '';
   throw invalid(name, `an object with ${methods.join(', ')}`, value, hint);
 }
@@ -131,7 +131,7 @@ export function serializersOf<Key extends object, Value extends object>(
   return { key, value };
 }
 
-/** The high watermark of a stream, in records. Default: 64. */
+/** Validates and returns the `highWaterMark` option of a Node.js stream, in records. Default: 64. */
 export function highWaterMarkOf(options: { readonly highWaterMark?: number }): number {
   checkNames('stream', options, { highWaterMark: true });
   return wholeWithin('highWaterMark', options.highWaterMark ?? 64, 0, 2 ** 31 - 1);

@@ -82,8 +82,8 @@ export interface RelevoOptions extends SecurityOptions {
   /** Another name for `bootstrap`. */
   readonly brokers?: readonly string[] | string;
   /**
-   * How long to wait for the first answer from a broker, with TLS and the login, ms. `Infinity`: until one answers; the
-   * log says why none does. Default: 10,000.
+   * How long `connect` waits for a broker to answer, including TLS and login, in ms. With
+   * `Infinity`, it keeps trying, and logs why no broker answers. Default: 10,000.
    */
   readonly connectTimeoutMs?: number;
   /**
@@ -253,8 +253,8 @@ export class Relevo {
 
   /** With `group`, the consumer shares the partitions of its topics with the other consumers of the group. */
   consumer<Key = DefaultData, Value = DefaultData>(
-    // `partitions` is rejected at run time. It is listed only so that TypeScript knows its type
-    // while it tries this overload.
+    // With `group`, the option `partitions` is rejected at run time. It is declared here only so
+    // that TypeScript knows its type when it tries this overload on a call without `group`.
     options: GroupConsumerOptions<Key, Value> & Pick<ConsumerOptions<Key, Value>, 'partitions'>,
   ): GroupConsumer<Key, Value>;
   /** Reads several topics from `defineTopic` in a group. Checking `record.topic` narrows the key and value types. */
@@ -401,8 +401,9 @@ export class Relevo {
   }
 
   /**
-   * Closes consumers and workers, sends the pending records of all producers, then closes producers and connections. If the loop of a
-   * group is still busy after 1 s, this resolves, and the rest is closed when that loop ends: see `GroupConsumer.close`.
+   * Closes consumers and workers, sends all pending records, then closes producers and connections.
+   * If a group consumer's for-await loop is still processing a record after 1 s, this resolves
+   * early, and closing completes when that loop ends; see `GroupConsumer.close`.
    */
   close(): Promise<void>;
   /**
@@ -428,14 +429,14 @@ export class Relevo {
     this.#connections.close();
   }
 
-  /** Throws if the client is closing. With `isForHandlers`, it does not throw while handlers are still finishing. */
+  /** Throws if the client is closing. `isForHandlers` allows the call as long as running handlers may still produce. */
   #checkOpen({ isForHandlers } = { isForHandlers: false }): void {
     this.#metadata.checkNotFailed();
     if (isForHandlers ? this.#producers.isClosing : this.#shutdown.hasBegun)
       throw closedError('the client');
   }
 
-  /** Builds a consumer's dependencies. `describe` is a function so that it runs only after options are validated. */
+  /** Builds a consumer's dependencies. `describe` is called later, to get the consumer's name for health reports. */
   #consumerDeps(describe: () => ReaderLabel): ConsumerDeps & { readonly clientId: string } {
     return {
       ...this.#deps(),

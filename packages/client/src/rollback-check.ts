@@ -1,9 +1,9 @@
 /**
- * Detects that the brokers' data was rolled back to an older copy. Usually a broker reports that
- * itself (see `SeenStarts`). Older releases do not, and no broker can if the copy was made after
- * its last restart. Then the only sign is a lower leader epoch than the client has already seen.
+ * Detects that the brokers' disks were restored from an older copy. Usually a broker notices that
+ * itself (see `SeenStarts`), but not in older releases, or if it never restarted after the copy was
+ * made. The only sign then is a lower leader epoch than the client has already seen.
  *
- * A broker with stale metadata shows the same sign. So if it persists, the client checks with
+ * Stale metadata looks the same. So if the lower epoch persists, the client confirms it with
  * DescribeTopics, which a broker answers only after catching up with the controller.
  */
 import { messageOf } from '@relevo/base/errors';
@@ -52,7 +52,7 @@ export class RollbackCheck {
     if (nowMs >= this.#dueMs) void this.#check();
   }
 
-  /** Call it with each error of a request for metadata. */
+  /** Stops the client if a metadata request's error says that a broker's data was restored from an older copy. */
   onError(error: unknown): void {
     const isAnswer = error instanceof RpcError || error instanceof RelevoError;
     if (isAnswer && error.code === 'OLDER_DATA_DIRECTORY')

@@ -1,7 +1,7 @@
 /**
- * A broker gets a new incarnation id at each start. The client sends the latest ids that it has
- * seen with every call. A broker restored from an older disk copy does not recognise that id, so it
- * knows that it has lost data which the client may have read, and rejects the call.
+ * Lets brokers notice that their disk was restored from an older copy. A broker gets a new
+ * incarnation id whenever it boots, and the client sends the latest ids that it knows with every
+ * call. A broker that has no record of the id has lost data, and rejects the call.
  */
 import { incarnationAmong, laterStart, startOf } from '@relevo/base/incarnation';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
@@ -12,12 +12,12 @@ const NAMED_MAX = 16;
 export class SeenStarts {
   #brokers: readonly (BrokerMetadata & { readonly start: string })[] = [];
 
-  /** The ids of the brokers' data directories. Brokers of earlier versions do not tell theirs. */
+  /** The ids of the brokers' data directories. Older brokers do not report one, and are left out. */
   get directoryIds(): readonly string[] {
     return this.#brokers.map(({ start }) => start.slice(0, start.indexOf('/')));
   }
 
-  /** Stores each broker's incarnation id, which changes at every start, from a metadata update. */
+  /** Remembers each broker's incarnation id from a metadata update. A broker gets a new id whenever it restarts. */
   note(brokers: readonly BrokerMetadata[]): void {
     if (brokers.length === 0) return;
     const seen = new Map(this.#brokers.map(({ id, start }) => [id, start]));
@@ -29,7 +29,7 @@ export class SeenStarts {
       .filter(({ start }) => start !== '');
   }
 
-  /** Updates the brokers' incarnation ids, which change at every start, from a fetch response. */
+  /** Remembers the broker incarnation ids listed in a fetch response. A broker gets a new id whenever it restarts. */
   advance(starts: string): void {
     this.note(
       this.#brokers.map((broker) => {
@@ -39,7 +39,7 @@ export class SeenStarts {
     );
   }
 
-  /** Builds the request header with the brokers' incarnation ids. It has several, as a proxy may pick any broker. */
+  /** Builds the header with the brokers' incarnation ids. It lists several brokers, as a proxy may route to any. */
   headerFor(address: string): string {
     return this.#brokers
       .toSorted((a, b) => Number(b.address === address) - Number(a.address === address))

@@ -1,6 +1,6 @@
 /**
- * Closes a client: first the readers, whose handlers may still send, then the producers, then the connections.
- * Each call of `close` can add a time limit, and the earliest counts.
+ * Closes a client: first consumers and workers, whose handlers may still produce, then producers,
+ * then connections. If `close` is called several times, the earliest deadline applies.
  */
 import type { ClientPorts } from './client-ports.ts';
 import { CLOSE_TIMEOUT_MS } from './close-deadline.ts';

@@ -3,7 +3,7 @@ import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { RelevoError } from './errors.ts';
 import type { Relevo } from './relevo.ts';
 
-/** The topology with which a stream application last started. Undefined: its topic is still empty. */
+/** Reads the topology that a stream application stored when it last started; undefined if none is stored yet. */
 export async function readTopology(
   relevo: Relevo,
   id: string,

@@ -9,7 +9,7 @@ export class Turns {
   readonly #onNext: () => void;
   #startMs: number | undefined;
 
-  /** `onNext`: the event loop has run, so handlers may start again. */
+  /** `onNext` is called once the event loop has handled pending I/O, so that handlers may start again. */
   constructor(timers: Timers, onNext: () => void) {
     this.#timers = timers;
     this.#onNext = onNext;
@@ -20,7 +20,7 @@ export class Turns {
     return nowMs - (this.#startMs ?? nowMs) > TURN_MS;
   }
 
-  /** Call it when a handler starts. */
+  /** Call it whenever a handler starts. The first call in an event-loop turn begins the handlers' time slice. */
   started(nowMs: number): void {
     if (this.#startMs !== undefined) return;
     this.#startMs = nowMs;

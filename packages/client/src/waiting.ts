@@ -100,7 +100,7 @@ export function bounded<Value>(wait: Deferred<Value>, options: WaitOptions): Pro
   });
 }
 
-/** Waits for `work`, at most `ms`. False: the time is over, or the signal is aborted. */
+/** Waits for `work`. Returns false if `ms` pass, or the signal is aborted, before it has finished. */
 export async function isDoneWithin(
   timers: Timers,
   ms: number,
@@ -119,7 +119,7 @@ export async function isDoneWithin(
   }
 }
 
-/** Waits for `work`. False: the signal is aborted. */
+/** Waits for `work`. Returns false if the signal is aborted before it has finished. */
 export async function isDoneBefore(
   signal: AbortSignal | undefined,
   work: Promise<unknown>,

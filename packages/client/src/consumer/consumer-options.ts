@@ -123,9 +123,10 @@ export interface ReadingOptions<Key, Value> {
   /** Short for `serializers.value`. */
   readonly value?: Serializer<never, Value>;
   /**
-   * If a key or value cannot be deserialized: fail with SERIALIZATION_FAILED; pass the record to a function and skip it
-   * when that has finished, also if it is async; or write it to `deadLetterTopic`, and continue when it is there. If the
-   * function fails, so does the consumer. Default: error.
+   * What to do with a record that cannot be deserialized. `error` fails the consumer with
+   * SERIALIZATION_FAILED. A function is called with the record and awaited, and then the record is
+   * skipped; if the function throws, the consumer fails. `{ deadLetterTopic }` writes the record to
+   * that topic, and then skips it. Default: error.
    */
   readonly onInvalidRecord?: InvalidRecordPolicy;
   /** Aborting it ends the iteration with ABORTED. */
@@ -152,7 +153,7 @@ export interface ConsumerSettings {
   /** The limit for the prefetched records of one partition. Default: half of `bufferBytes`. */
   readonly partitionBufferBytes?: number;
   readonly fetchBytes: number;
-  /** What `fetchBytes` may grow to for a backlog on a fast link; 0 if the user has set it. */
+  /** A larger `fetchBytes` for catching up over a fast network. It is 0 (off) if the user has set `fetchBytes`. */
   readonly backlogFetchBytes: number;
   readonly maxWaitMs: number;
   readonly onOutOfRange: 'error' | 'earliest' | 'latest';
@@ -196,7 +197,7 @@ const START_NAMES: NamesOf<PartitionStart> = {
 };
 const PARTITION_MAX = 2 ** 31 - 1;
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates a consumer's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function consumerSettings<Key, Value>(
   options: ConsumerOptions<Key, Value>,
 ): ConsumerSettings {
@@ -208,7 +209,7 @@ export function consumerSettings<Key, Value>(
   return readingSettings(options, reads);
 }
 
-/** `reads`: whether the consumer reads a topic. Throws INVALID_ARGUMENT. */
+/** Validates the options that consumers with and without a group share, and fills in defaults. */
 export function readingSettings<Key, Value>(
   options: ReadingOptions<Key, Value>,
   reads: (topic: string) => boolean,
@@ -247,7 +248,7 @@ function checkedPolicy(
   return policy;
 }
 
-/** A consumer that reads its own dead letters would write them again without end. */
+/** Throws if the consumer reads its own dead-letter topic, because a bad record would then circulate forever. */
 export function checkDeadLetterTopic(
   deadLetterTopic: string,
   reads: (topic: string) => boolean,

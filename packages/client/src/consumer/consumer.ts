@@ -1,11 +1,9 @@
 /**
- * A consumer of given topics or partitions. `PartitionSet` reads them.
+ * A consumer without a group. It reads the given topics or partitions, starting at the first read.
  *
- *   idle --first read--> running --close | return--> closed
- *                        running --error--> failed --seek past it--> running
- *
- * A failed consumer returns its error to every read. It fetches nothing, and nothing refers to it: `for await` does not
- * close it after an error, so the application may just drop it.
+ * After an error, every read fails until the application seeks past the problem. `for await` does
+ * not close an iterator that throws, so a failed consumer stops fetching and unregisters from the
+ * client by itself. It can then be garbage-collected without `close`.
  */
 import { Readable } from 'node:stream';
 import { partitionName } from '@relevo/base/ids';
@@ -37,7 +35,7 @@ import { PartitionSet } from './partition-set.ts';
 import type { PartitionSetDeps } from './partition-set.ts';
 import { mayBeEnd } from './start-offsets.ts';
 
-/** What a client needs to know about its consumers. */
+/** The methods that the client calls on its consumers, to report their lag and to close them. */
 export interface OpenConsumer {
   assignment(): readonly TopicPartition[];
   lag(partition: TopicPartition): number | undefined;
@@ -76,19 +74,19 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   readonly #options: ConsumerOptions<Key, Value>;
   readonly #settings: ConsumerSettings;
   readonly #partitions: PartitionSet<Key, Value>;
-  /** Topics whose new partitions are read too. */
+  /** The topics of the `topics` option, by topic id. Partitions that are added to them later are consumed too. */
   readonly #subscribed = new Map<string, TopicView>();
   readonly #abort = new AbortController();
   #stopListening: () => void = () => undefined;
   #ignoreFailure: () => void = () => undefined;
   #stopFollowing: () => void = () => undefined;
   #starting: Promise<void> | undefined;
-  /** Whether the consumer fetches, and listens to changes. */
+  /** Whether the consumer's fetcher and metadata listeners are active. False once it has failed or closed. */
   #isAttached = false;
   #closed = false;
   #started = false;
   #allPaused = false;
-  /** Partitions that were paused or resumed before the start: true if paused. */
+  /** Remembers `pause` (true) and `resume` (false) calls made before the consumer started, by partition name. */
   readonly #pausedAhead = new Map<string, boolean>();
 
   /** Made by `Relevo.consumer`. */
@@ -137,8 +135,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   }
 
   /**
-   * Stops returning and fetching records of these partitions (default: all) until `resume`. `pause` and
-   * `resume` can also be called before the start.
+   * Stops returning and fetching records of these partitions (default: all) until `resume`. Both
+   * methods can be called before the consumer has started.
    */
   pause(partitions?: readonly TopicPartition[]): void {
     this.#setPaused(partitions, true);
@@ -231,7 +229,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
 
   // ------------------------------------------------------------------------------------------- starting
 
-  /** Resolves when the partitions are known. Their start offsets may not be. */
+  /** Starts the consumer if needed. Resolves once it knows its partitions, without waiting for their offsets. */
   #assigned(): Promise<void> {
     this.#starting ??= this.#start();
     return this.#starting;
@@ -250,7 +248,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
       this.#partitions.serve();
     } catch (error) {
       const failure = callError('starting the consumer', error);
-      // Fail the waiting reads; the next read tries to start again.
+      // Forget this failed start, so that the application's next read starts the consumer again.
       this.#starting = undefined;
       this.#detach();
       this.#partitions.failWaiting(failure);
@@ -357,7 +355,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#partitions.end(error);
   }
 
-  /** Throws CLOSED if the client is closed. */
+  /** Starts fetching and listening for metadata changes. Throws CLOSED if the client is closed. */
   #attach(): void {
     if (this.#isAttached || this.#closed) return;
     const { metadata, onOpened } = this.#deps;
@@ -394,7 +392,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     return found;
   }
 
-  /** Finds a partition's reader. Returns undefined before the start, and throws if the partition is not consumed. */
+  /** Returns a partition's reader, or undefined until the consumer has started. Throws if we do not consume it. */
   #readerOrNone(wanted: TopicPartition): PartitionReader | undefined {
     const { topic, partition } = wanted;
     const isWanted = (other: TopicPartition): boolean =>
@@ -423,7 +421,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#partitions.setPaused(readers, isPaused);
   }
 
-  /** A partition that was paused before the start but does not exist is a user error. */
+  /** Throws if `pause` or `resume` was called, before the consumer started, for a partition that does not exist. */
   #checkPausedAhead(): void {
     const [name] = this.#pausedAhead.keys();
     this.#pausedAhead.clear();

@@ -19,7 +19,7 @@ export interface DeadLetter extends TopicPartition {
   readonly value: Buffer | null;
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
   readonly error: string;
-  /** The group, and how often its handler was called for the record. */
+  /** The consumer group that gave up on the record, and how many times its handler had tried. */
   readonly handling?: { readonly group: string; readonly attempts: number } | undefined;
 }
 

@@ -1,8 +1,7 @@
 /**
- * The fetch stream to one broker. A partition is in at most one request at a time, and partitions that are
- * ready together share one request. A request that waits for new records does not block others: the next
- * request for a partition is sent as soon as the buffer has room for the answer. So busy partitions get
- * their own requests. The wait times are chosen so that requests merge again when there is less traffic.
+ * The fetch stream to one broker. Several fetch requests can be in flight, but each partition is in
+ * at most one of them. So a busy partition can be fetched again at once, while idle partitions wait
+ * for new records in another request.
  */
 import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
@@ -19,7 +18,7 @@ import type { PartitionReader } from './partition-reader.ts';
 const GRACE_MS = 5_000;
 /** In-flight requests per stream: one less than a broker accepts. */
 const REQUESTS_MAX = 15;
-/** With this many fetches in flight, further ones get a short `maxWaitMs`. */
+/** With this many fetches in flight, new ones get a short `maxWaitMs`, so that idle fetches do not pile up. */
 const LONG_REQUESTS_MAX = 4;
 const BRIEF_WAIT_MS = 25;
 /** Caps `maxWaitMs` at low bandwidth. Only one fetch is then in flight, and all other partitions wait for it. */
@@ -53,7 +52,7 @@ export class FetchChannel {
   #reopenTimer: TimerHandle | undefined;
   #watchdog: TimerHandle | undefined;
   #failedInARow = 0;
-  /** The broker holds requests back until then, for a quota. */
+  /** When the broker's quota throttling ends, in monotonic ms. Fetch timeouts count only from then. */
   #throttledUntilMs = -Infinity;
 
   constructor(
@@ -84,7 +83,7 @@ export class FetchChannel {
     return this.#window.isFast;
   }
 
-  /** False during backoff. */
+  /** Whether a fetch can be sent. It is false during the backoff after the stream has broken. */
   get isReady(): boolean {
     return this.#reopenTimer === undefined;
   }
@@ -100,9 +99,9 @@ export class FetchChannel {
   }
 
   /**
-   * Returns the `maxWaitMs` for the next fetch, or undefined if too many are in flight. It is
-   * chosen to expire together with the oldest fetch, so that the partitions of both can then be
-   * merged into one request. With many fetches in flight, it is short, so that they merge sooner.
+   * Returns `maxWaitMs` for the next fetch, or undefined if too many fetches are in flight. The new
+   * fetch is timed to expire with the oldest one, so that the partitions of both can share the next
+   * request. If many fetches are in flight, the wait is short instead.
    */
   nextWaitMs(): number | undefined {
     const [oldest] = this.#sent.values();

@@ -2,8 +2,8 @@
  * Adapts the fetch size to the bandwidth. Heartbeats and pings queue behind fetch responses on the
  * same connection, so a response that takes seconds to transfer makes the connection look dead.
  *
- * The size shrinks only when a partly received response is observed. So long polls and high latency
- * alone do not shrink it.
+ * The size shrinks only if a periodic check finds a response still being downloaded. Response time
+ * alone would mislead, because it includes latency and the broker's wait for new records.
  */
 import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
 
@@ -14,7 +14,7 @@ const QUEUED_MS = 1500;
 /** If a large response arrives within this time, fetches can grow further without delaying heartbeats. */
 const FAST_MS = 100;
 const GROWTH = 1.25;
-/** Below this window size, only one fetch is in flight. It equals two batches of the producer's default size. */
+/** If low bandwidth pushes the fetch size below this (two default-sized batches), fetches are sent one at a time. */
 const NARROW_BYTES = 128 * 1024;
 const BYTES_MIN = 4 * 1024;
 
@@ -35,12 +35,12 @@ export class FetchWindow {
     this.#bytes = bytesMax;
   }
 
-  /** The size limit for the next answer. */
+  /** The size limit for the next fetch response. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Whether bandwidth is so low that only one fetch may be in flight. Even a small fetch returns a whole batch. */
+  /** Whether bandwidth is so low that only one fetch may be in flight. */
   get isNarrow(): boolean {
     return this.#bytes < Math.min(NARROW_BYTES, this.#bytesMax);
   }
@@ -50,7 +50,7 @@ export class FetchWindow {
     return this.#isFast && this.#bytes === this.#bytesMax;
   }
 
-  /** Checks the stream until `stop`. */
+  /** Checks the stream periodically, and halves the fetch size if a response takes too long to download. */
   watch(stream: Pick<MessageStream<never>, 'missingBytes'>): void {
     if (stream.missingBytes === undefined) return;
     this.#timer = this.#timers.after(CHECK_MS, () => {

@@ -1,10 +1,9 @@
 /**
- * Fetches records for the readers from the partitions' leaders while the buffer has room, and handles
- * errors in the answers. The next request for a partition is sent as soon as the last answer has arrived,
- * before its records are read.
+ * Fetches records from brokers while the consumer's buffer has room, and handles fetch errors. A
+ * partition is fetched again as soon as its response arrives, before the application reads it.
  *
- * With a rack, a leader may name a follower to read from. After any failure there, the leader serves the partition for a
- * while, and then names a follower again.
+ * With the `rack` option, the leader may redirect fetches to a follower (KIP-392). If a fetch from
+ * the follower fails, the consumer uses only the leader for a while.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -38,7 +37,7 @@ export interface FetcherEvents {
   onData(reader: PartitionReader): void;
   /** The next offset is not in the log. The error includes the log's range. */
   onOutOfRange(reader: PartitionReader, error: RelevoError): void;
-  /** The leader's log diverges from the fetched records, at `endOffset` of the last common epoch. */
+  /** Called when a fetch response has a diverging epoch: the leader's log lacks records that we have fetched. */
   onDiverging(reader: PartitionReader, from: EpochEnd): void;
   /** The partition could not be read for a while. Retries continue. */
   onStalled(reader: PartitionReader, code: ErrorCode, message: string, forMs: number): void;
@@ -53,9 +52,9 @@ export interface FetcherDeps {
   readonly figures: Figures;
 }
 
-/** The size limit of an answer, as a multiple of the limit for one partition. */
+/** A whole fetch response may be this many times as large as `fetchBytes`, the limit for one partition. */
 const ANSWER_PARTITIONS = 2;
-/** Parallel requests per broker for partitions with unread records. */
+/** The lagging partitions on one broker are spread over this many parallel fetch requests. */
 const REQUESTS_WITH_DATA = 3;
 /** Minimum size limit of a request, even if the buffer is almost full. */
 const FETCH_BYTES_MIN = 64 * 1024;
@@ -121,7 +120,7 @@ export class Fetcher {
     this.#channels.clear();
   }
 
-  /** Fetches a corrupt batch again. False: no attempts are left. */
+  /** Schedules another fetch of a corrupt batch. Returns false if the retries are used up. */
   fetchAgain(reader: PartitionReader, error: RelevoError): boolean {
     const attempt = reader.refetch();
     if (attempt === undefined) return false;
@@ -358,7 +357,7 @@ export class Fetcher {
     this.pump();
   }
 
-  /** Switches back to fetching from the leader if the metadata shows that our follower has left the ISR. */
+  /** Switches back to the leader if the follower that we are fetching from has left the ISR. */
   #onInSync({ topicId, partition, isr }: PartitionView): void {
     const reader = this.#readers.get(keyOf(topicId, partition));
     if (reader?.follower === undefined || isr.includes(reader.follower)) return;
@@ -421,8 +420,8 @@ export class Fetcher {
 }
 
 /**
- * Splits partitions with unread records over several requests, so that a broker can read one answer while it
- * sends another. Partitions without unread records share one request, which waits at the broker.
+ * Splits partitions into fetch requests. Lagging ones are spread over several, so the broker can
+ * read data for one response while it sends another. Caught-up partitions share one long poll.
  */
 function inParts(group: readonly LedReader[]): LedReader[][] {
   const parts: LedReader[][] = Array.from({ length: REQUESTS_WITH_DATA }, () => []);

@@ -19,7 +19,7 @@ export interface InvalidRecord extends TopicPartition {
   readonly error: RelevoError;
 }
 
-/** The record is skipped when the function returns, or when the promise that it returns is fulfilled. */
+/** What to do with a record that cannot be deserialized: fail, call a function and skip it, or dead-letter it. */
 export type InvalidRecordPolicy =
   | 'error'
   | ((record: InvalidRecord) => unknown)

@@ -26,7 +26,7 @@ import type { BatchSlice } from '@relevo/record/validate';
 import { RelevoError } from '../errors.ts';
 import type { StartPosition } from './consumer-options.ts';
 
-/** How often a corrupt batch is fetched again before it is an error. */
+/** How many times a corrupt batch is fetched again before the consumer fails. */
 const REFETCHES_MAX = 5;
 
 /** The maximum length of the leader epoch history that a reader keeps to detect log truncation. */
@@ -65,7 +65,7 @@ export class PartitionReader {
   readonly topicId: string;
   readonly partition: number;
   readonly name: string;
-  /** Set until the start offset is known. */
+  /** Where to start reading, such as `earliest`. It is cleared once that has been resolved to an offset. */
   start: StartPosition | undefined;
   /** The next offset to fetch; undefined until the start offset is known. */
   fetchOffset: number | undefined;
@@ -77,9 +77,9 @@ export class PartitionReader {
   isHeld = false;
   /** Set while the current record is being handled as invalid, or waits for its schema; nothing after it is read. */
   burial: Promise<void> | undefined;
-  /** A request is in flight. */
+  /** Whether a fetch request for this partition is in flight. */
   isFetching = false;
-  /** Whether it is in the consumer's queue of partitions with data. */
+  /** Whether this partition is in the consumer's queue of partitions that have fetched records to return. */
   isQueued = false;
   retryTimer: TimerHandle | undefined;
   failedInARow = 0;
@@ -88,7 +88,7 @@ export class PartitionReader {
   followerFailuresInARow = 0;
   /** Until this time (monotonic ms), fetch only from the leader, and not from a follower (KIP-392). */
   leaderOnlyUntilMs: number = -Infinity;
-  /** Since when the partition cannot be read, and when to report that next, monotonic ms. */
+  /** Set while fetches of this partition keep failing. `tellMs` is when to report that next, in monotonic ms. */
   stall: { readonly sinceMs: number; why: string; tellMs: number; isTold: boolean } | undefined;
   /** From the leader's last answer: the last stable offset, or the high watermark with read_uncommitted. */
   endOffset = -1;
@@ -106,16 +106,16 @@ export class PartitionReader {
   #batch: OpenBatch | undefined;
   #decompressing = false;
   #seeks = 0;
-  /** The offset after the last fetched batch. `#visibleEnd` is the same without markers and aborted batches. */
+  /** The offset after the last fetched batch, including transaction markers and aborted batches. */
   #fetchedEnd = 0;
   #visibleEnd = 0;
-  /** Leader epochs before the fetch offset with their start offsets, as far as known. */
+  /** The leader epochs seen in fetched batches, each with its first offset. They are used to detect log truncation. */
   #epochs: EpochStart[] = [];
   /** The fetch offset that was out of range. */
   #lostAt: number | undefined;
   /** Whether the last out-of-range fetch offset was below the log start offset, rather than beyond the log end. */
   #wasDeleted = false;
-  /** Position of the last corrupt batch, and how often it was fetched again. */
+  /** The offset at which the last corrupt batch was found, and how many times that batch was fetched again. */
   #damage: { readonly position: number; readonly times: number } | undefined;
   #mustTellDamage = false;
   #isClosed = false;
@@ -160,9 +160,9 @@ export class PartitionReader {
     return this.epochBefore(this.position ?? 0);
   }
 
-  /** The leader epoch of the offset before this one, also if that is a marker or was skipped; undefined: unknown. */
+  /** Returns the leader epoch at `offset - 1`, or undefined if it is unknown. */
   epochBefore(offset: number): number | undefined {
-    // Group consumers call this for each record, and `findLast` would allocate a closure.
+    // Use a plain loop: this runs for every record, and `findLast` would allocate a closure.
     for (let at = this.#epochs.length - 1; at >= 0; at--) {
       const start = this.#epochs[at];
       if (start !== undefined && start.offset < offset) return start.epoch;
@@ -181,7 +181,7 @@ export class PartitionReader {
     return isShared ? Math.min(leader.endOffset, ownEnd) : ownEnd;
   }
 
-  /** Fetches a corrupt batch again and tells the leader. Returns the attempt, from 0; undefined if none is left. */
+  /** Rewinds to fetch a corrupt batch again. Returns the number of earlier retries, or undefined at the limit. */
   refetch(): number | undefined {
     const { position = 0 } = this;
     const attempt = this.#damage?.position === position ? this.#damage.times : 0;
@@ -217,7 +217,7 @@ export class PartitionReader {
     if (offset === this.divergence) lastEpoch ??= this.epochBefore(offset);
     if (offset !== this.position) this.divergence = undefined;
     const known = this.#epochs.filter((start) => start.offset < offset);
-    // Keep what is known about earlier epochs if it is consistent with `lastEpoch`.
+    // Keep the leader epoch history below the new offset only if it ends with `lastEpoch`.
     if (lastEpoch === undefined || lastEpoch < 0) this.#epochs = [];
     else if (known.at(-1)?.epoch === lastEpoch) this.#epochs = known;
     else this.#epochs = [{ epoch: lastEpoch, offset: offset - 1 }];
@@ -236,7 +236,7 @@ export class PartitionReader {
     this.bufferedBytes = 0;
   }
 
-  /** Drops the fetched records and the position. Nothing is read until it has a new start. */
+  /** Drops the fetched records and the read position. Nothing is fetched until a new start offset is set. */
   reset(): void {
     this.moveTo(0);
     this.position = undefined;
@@ -267,14 +267,14 @@ export class PartitionReader {
   resumeFetch(offset: number): { readonly from: number; readonly to: number } | undefined {
     const from = this.#lostAt;
     this.#lostAt = undefined;
-    // Offset `from` was reported as deleted, but the current leader still has it, so skip nothing.
+    // A fetch said that offset `from` was deleted, but the offset lookup that followed shows that
+    // the leader still has it. So continue at `from`, and skip nothing.
     if (from !== undefined && this.#wasDeleted && offset <= from) {
       this.fetchOffset = from;
       this.start = undefined;
       return undefined;
     }
-    // On the first start, or when moving to a lower offset, do a full seek, which clears the
-    // buffer.
+    // If this is the partition's first offset, or we move backwards, seek and clear the buffer.
     if (from === undefined || offset < from) this.moveTo(offset);
     else {
       this.fetchOffset = offset;
@@ -304,8 +304,7 @@ export class PartitionReader {
         if (!complete) break;
         const header = readBatchHeader(bytes, at);
         const { nextOffset, baseOffset, partitionLeaderEpoch } = header;
-        // If compaction has removed the offsets just before this batch, assign them to its epoch
-        // too.
+        // If compaction left a gap before this batch, count the gap as part of its leader epoch.
         this.#noteEpoch(partitionLeaderEpoch, Math.min(baseOffset, next));
         next = Math.max(next, nextOffset);
         // Do not skip a corrupt batch, even if it looks like a transaction marker: it must be
@@ -325,8 +324,8 @@ export class PartitionReader {
   }
 
   /**
-   * The next record, without moving on; undefined: call `load`. The returned cursor changes with the next
-   * `peek`. Throws CORRUPT_RECORDS.
+   * Returns the current batch's next record without consuming it, or undefined if the next batch
+   * must be loaded first. The returned object is reused for later records. Throws CORRUPT_RECORDS.
    */
   peek(): RecordCursor | undefined {
     const batch = this.#batch;
@@ -405,7 +404,7 @@ export class PartitionReader {
     }
   }
 
-  /** Compaction may have removed the last records, so the position moves to the end of the batch. */
+  /** Moves the read position to the batch's end offset, which after compaction can lie beyond its last record. */
   #closeBatch(): void {
     const batch = this.#batch;
     if (batch === undefined) return;

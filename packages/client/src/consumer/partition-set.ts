@@ -1,12 +1,10 @@
 /**
- * The partitions that a consumer reads, with their fetched records. Consumers decide which partitions these are.
+ * The partitions that a consumer reads, with their fetched records. The application gets the
+ * buffered records of one partition, then those of the next. Records are never skipped silently: an
+ * out-of-range offset causes an error, or is logged and reported to `onGap` (invariant C2).
  *
- * Partitions with data wait in a queue. Reads take the fetched records of the first one, then move on to the next. Records
- * are never skipped silently: an offset that is not in the log is an error, or a gap that is logged and reported
- * (invariant C2).
- *
- * After a failure, every read returns the error until `start`. Otherwise a partition could stop without notice because
- * the application caught the error once and ignored it.
+ * After a failure, every read fails until `start` is called again. Otherwise an application that
+ * ignores one error would not notice that a partition has stopped.
  */
 import type { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/base/fifo';
@@ -54,9 +52,9 @@ export interface PartitionSetDeps {
 export interface PartitionSetEvents {
   /** Whether the topic is subscribed to only through a pattern, and not by name. Default: no. */
   readonly isOfPattern?: (topic: string) => boolean;
-  /** Asked before each read. False: nothing is returned now. Call `serve` when that has changed. */
+  /** Whether records may be returned to the application now. Call `PartitionSet.serve` when it turns true again. */
   readonly mayRead?: () => boolean;
-  /** A partition will start at this offset, the end of its log. Reading begins when the promise is fulfilled. */
+  /** Called when `from: 'latest'` has been resolved to an offset. Fetching waits for the returned promise. */
   readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
   /** Resolves when handlers have finished all records taken from this partition. Undefined if none is unfinished. */
   readonly untilHandled?: (reader: PartitionReader) => Promise<void> | undefined;
@@ -152,7 +150,7 @@ export class PartitionSet<Key, Value> {
     return readable === undefined ? undefined : readable + reader.blocked;
   }
 
-  /** The part of the lag before the first open transaction. */
+  /** The lag without the records that an open transaction holds back; undefined if it is unknown. */
   readableLag({ endOffset, position, stall }: PartitionReader): number | undefined {
     const isCut = stall !== undefined || this.#deps.metadata.contact.status.state !== 'connected';
     if (isCut || endOffset < 0 || position === undefined) return undefined;
@@ -186,14 +184,14 @@ export class PartitionSet<Key, Value> {
     this.#invalid.close();
   }
 
-  /** Ends the waiting reads for good. With an error, later reads fail too. */
+  /** Ends the consumer's iterators. With `error`, their pending and future `next()` calls reject with it. */
   end(error: RelevoError | undefined): void {
     this.#hasEnded = true;
     if (error !== undefined) this.#failure ??= { error, reader: undefined };
     this.#waiting.end(error);
   }
 
-  /** Rejects the reads that are waiting for records now, without making future reads fail. */
+  /** Rejects the pending `next()` calls of the consumer's iterators. Later calls are not affected. */
   failWaiting(error: RelevoError): void {
     this.#waiting.end(error);
   }
@@ -214,7 +212,7 @@ export class PartitionSet<Key, Value> {
     return reader;
   }
 
-  /** Nothing more is returned from these partitions. */
+  /** Stops fetching these partitions, and drops their buffered records. */
   remove(readers: readonly PartitionReader[]): void {
     const gone = new Set(readers);
     this.#readers = this.#readers.filter((reader) => !gone.has(reader));
@@ -318,7 +316,7 @@ export class PartitionSet<Key, Value> {
     return loaded ? this.#peek(reader) : undefined;
   }
 
-  /** A reader that has a record ready. */
+  /** Picks the next partition that has a record ready for the application, if any. */
   #readable(): PartitionReader | undefined {
     if (this.#events.mayRead?.() === false) return undefined;
     for (;;) {
@@ -498,7 +496,7 @@ export class PartitionSet<Key, Value> {
     this.resolveStarts([reader]);
   }
 
-  /** Handles a truncated log. If the application has not yet seen any truncated record, it just fetches again. */
+  /** Handles a log truncation. It is reported only if the application has already received truncated records. */
   #onDiverging(reader: PartitionReader, from: EpochEnd): void {
     const { topic, partition, name, position } = reader;
     const divergence = reader.commonEnd(from);
@@ -525,13 +523,13 @@ export class PartitionSet<Key, Value> {
     this.#fail(new RelevoError('LOG_TRUNCATED', message, { truncation }), reader);
   }
 
-  /** A corrupt batch may arrive intact on the next fetch, or from another leader. */
+  /** Fails the consumer, unless the error is a corrupt batch that can be fetched again. */
   #cannotRead(reader: PartitionReader, error: RelevoError): void {
     if (error.code === 'CORRUPT_RECORDS' && this.#fetcher.fetchAgain(reader, error)) return;
     this.#fail(error, reader);
   }
 
-  /** Fails all current and later reads until `start`. */
+  /** Makes all pending and future reads reject with `error`, until `start()` is called again. */
   #fail(error: RelevoError, reader: PartitionReader): void {
     if (this.#hasEnded || this.#failure !== undefined) return;
     this.#failure = { error, reader };

@@ -12,7 +12,7 @@ import type { PartitionReader } from './partition-reader.ts';
 export interface StartOffsetEvents {
   /** The partition can be fetched from this offset on. */
   onFound(reader: PartitionReader, offset: number): void;
-  /** The leader refused to answer. It is asked again. */
+  /** Called when a leader answers the offset lookup with an error. The lookup is retried. */
   onRefused(reader: PartitionReader, code: ErrorCode, message: string): void;
   /** Called when the start offsets of these partitions cannot be looked up. */
   onFailed(readers: readonly PartitionReader[], error: RelevoError): void;
@@ -34,7 +34,7 @@ export class StartOffsets {
     this.#events = events;
   }
 
-  /** Looks up the start of all readers that have none yet. */
+  /** Resolves each partition's start position, such as `earliest` or a timestamp, to an offset. */
   resolve(readers: readonly PartitionReader[]): void {
     const open = new Map<OffsetQuery, PartitionReader>();
     for (const reader of readers) {
@@ -47,7 +47,7 @@ export class StartOffsets {
     if (open.size > 0) this.#lookUp(open);
   }
 
-  /** Ends the running searches. `resolve` can be called again. */
+  /** Cancels the running offset lookups. New ones can still be started afterwards. */
   stop(): void {
     this.#abort.abort();
     this.#abort = new AbortController();

@@ -3,7 +3,7 @@ import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 
 interface Waiter {
-  /** False: there is nothing to return yet. */
+  /** Tries to resolve this pending read with fetched records. Returns false if there are none yet. */
   serve(): boolean;
   end(error: RelevoError | undefined): void;
 }
@@ -54,7 +54,7 @@ export class WaitingReads {
     if (error !== undefined) this.end(error);
   }
 
-  /** Rejects the waiting reads. During `serve` it does nothing, because `serve` checks for a failure itself. */
+  /** Rejects the pending reads. If `serve` is running, it is left to reject them when it finishes. */
   fail(error: RelevoError): void {
     if (!this.#isServing) this.end(error);
   }

@@ -53,7 +53,7 @@ export class Assignments<Key, Value> {
   readonly offsets: GroupOffsets;
   readonly slowRecords: SlowRecords;
   readonly callbacks: Callbacks = new Callbacks();
-  /** Records whose handler the SDK itself delays. They are left out of the warnings about slow handlers. */
+  /** Records whose handler the SDK has postponed. They must not trigger the warning about slow handlers. */
   readonly heldBack: Set<object> = new Set();
   readonly #listeners: Listeners;
   readonly #settings: GroupSettings;
@@ -75,7 +75,7 @@ export class Assignments<Key, Value> {
   #dropped: string | undefined;
   /** Whether partitions that are assigned later start paused. */
   isPaused = false;
-  /** Resolves when all transactions begun so far that commit this consumer's offsets have ended. */
+  /** Resolves when every transaction that is currently committing this consumer's offsets has ended. */
   transactionsEnded: Promise<void> = Promise.resolve();
 
   constructor(
@@ -133,7 +133,8 @@ export class Assignments<Key, Value> {
           return Array.from({ length }, (_, partition) => ({ topicId, topic, partition }));
         })
         .filter((each) => {
-          // Do not wait for another member's start at a timestamp: it may never commit that offset.
+          // With a timestamp as `from`, wait only for our own partitions. Other members may never
+          // commit the offset that they have found for the timestamp.
           const start = this.#startOf(each);
           return start === 'latest' || (mayBeEnd(start) && this.find(each) !== undefined);
         });
@@ -244,8 +245,9 @@ export class Assignments<Key, Value> {
   }
 
   /**
-   * Waits for the records in progress, commits, and leaves the group. `isAborted` aborts the
-   * handlers' signals. With `isLoopBusy`, a for-await loop gets nearly the rebalance timeout.
+   * Waits for the records in progress, commits, and leaves the group. `isAborted` first aborts the
+   * handlers' signals. If a for-await loop is processing a record (`isLoopBusy`), the wait may take
+   * 90% of the rebalance timeout instead of the usual close timeout.
    */
   async end({ isAborted, isLoopBusy }: { isAborted: boolean; isLoopBusy: boolean }): Promise<void> {
     this.#isEnding = true;
@@ -356,7 +358,7 @@ export class Assignments<Key, Value> {
         const failure = callError('the offsets of new partitions', error);
         const isOpen = ownerships.some((ownership) => ownership.isOpen);
         if (!isOpen || !(failure.retriable || isFenced(failure))) throw failure;
-        // Retry even if fenced: the next heartbeat then drops the partitions, which ends this loop.
+        // A fenced member retries too, until its next heartbeat marks the partitions as lost.
         await sleepUnlessAborted(this.#deps.ports.timers, FETCH_AGAIN_MS);
       }
     }
@@ -371,13 +373,13 @@ export class Assignments<Key, Value> {
     );
     const { metadata } = this.#deps;
     for (const ownership of ownerships) {
-      // The coordinator can know a new topic earlier than this client.
+      // A new topic may be assigned to us before it is in our metadata, so wait for it.
       while (ownership.isOpen && metadata.view.topicById(ownership.topicId) === undefined) {
         metadata.refresh();
         await metadata.nextChange(TOPIC_WAIT_MS);
       }
     }
-    // `onAssigned` may have called `seek`.
+    // Skip partitions that already have a position, because `onAssigned` has called `seek`.
     const open = ownerships.filter(({ isOpen, reader }) => isOpen && reader.position === undefined);
     for (const ownership of open) {
       const found = offsets.get(ownership.name);
@@ -425,8 +427,7 @@ export class Assignments<Key, Value> {
       wanted.has(partitionName(topicId, partition)),
     );
     if (this.#isEnding) {
-      // The consumer is closing. Keep the partitions until it has finished their records in
-      // progress.
+      // The consumer is closing. Delay the revocation until its records in progress are committed.
       const endMs = this.#deps.ports.clock.monotonicMs() + this.#revocationMs;
       await this.#isDone(this.#finished.promise, endMs);
       for (const ownership of ownerships) {
@@ -440,7 +441,7 @@ export class Assignments<Key, Value> {
     this.#givingUp = this.#finish(ownerships, reason, this.#revocationMs);
     await this.#givingUp;
     for (const ownership of ownerships) {
-      // If the revocation has timed out, the application may still be working on a record.
+      // Mark it as lost, in case the revocation timed out and a record is still being processed.
       ownership.isLost = true;
       this.#ownerships.delete(ownership.reader);
       this.#earlier.add(ownership);
@@ -518,7 +519,7 @@ export class Assignments<Key, Value> {
 
   // --------------------------------------------------------------------------------------------- tools
 
-  /** What the application works on at the moment. */
+  /** Returns the records that the application is processing right now. */
   busy(): BusyRecords[] {
     return this.#events.busy?.().filter(({ id }) => !this.heldBack.has(id)) ?? [];
   }

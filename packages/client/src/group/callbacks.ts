@@ -7,7 +7,7 @@ export class Callbacks {
   #calls = 0;
   #last: Promise<unknown> = Promise.resolve();
 
-  /** Whether the running code belongs to the current callback, and not to a loop that works at the same time. */
+  /** Whether the caller is running inside `onAssigned`, `onRevoked` or `onLost`, rather than concurrently with it. */
   get isInside(): boolean {
     return this.#context.getStore() === this.#calls;
   }

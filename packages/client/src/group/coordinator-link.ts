@@ -37,7 +37,7 @@ export interface LinkDeps {
   readonly deadline?: CloseDeadline;
 }
 
-/** How the stream to the coordinator ended. `cut` means that the coordinator may see the member as disconnected. */
+/** How the stream to the coordinator ended. `cut` is a disconnect, after which the member may soon be evicted. */
 export type LinkEnd = 'cut' | 'ended by the coordinator';
 
 export interface LinkEvents {
@@ -61,7 +61,7 @@ const CALL_TIMEOUT_MS = 5_000;
 const REPORT_MS = 5_000;
 const REPORT_AGAIN_MS = 30_000;
 
-/** The lease renewals of each connection. All members on a connection send theirs in one request. */
+/** For each connection, combines the routine heartbeats of all group members that use it into one request. */
 const RENEWALS = new WeakMap<Channel, Renewals<GroupHeartbeatResponse>>();
 
 export class CoordinatorLink {
@@ -71,7 +71,7 @@ export class CoordinatorLink {
   readonly #answers = new Map<number, AnswerHandler>();
   #stream: MessageStream<MemberRequest> | undefined;
   #renewals: Renewals<GroupHeartbeatResponse> | undefined;
-  /** Callers who wait for the next stream. */
+  /** Resolves when the next stream to the coordinator is opened. */
   #nextStream: Deferred<void> | undefined;
   #coordinator: Coordinator | undefined;
   /** The addresses of the last coordinator that answered, and of all brokers tried since. */
@@ -136,23 +136,26 @@ export class CoordinatorLink {
     stream.send({ correlationId, request });
   }
 
-  /** Sends a lease renewal instead of an unchanged heartbeat. `onAnswer` gets undefined if a heartbeat is needed. */
+  /**
+   * Sends a heartbeat that has no changes to report, in one request with those of other members on
+   * this connection. If `onAnswer` gets undefined, the caller must send a normal heartbeat.
+   */
   renew(member: RenewedMember, onAnswer: AnswerHandler): void {
     const correlationId = this.#nextId++;
     this.#answers.set(correlationId, onAnswer);
     this.#renewals?.add({
       member,
       carry: (members, onAnswers) => {
-        // Give up if the stream ended while the renewal was queued: the coordinator may have
-        // changed.
+        // Do not send the queued heartbeats if our stream has ended meanwhile, because the
+        // coordinator may have changed.
         if (!this.#answers.has(correlationId)) return onAnswers([]);
         this.send({ case: 'renewal', value: { members } }, (answer) =>
           onAnswers(answer?.renewal?.members ?? []),
         );
       },
       done: (heartbeat) => {
-        // Ignore the response if this member has disconnected since, as it may soon be evicted
-        // anyway.
+        // Ignore the response if our stream has ended since the request. The coordinator may soon
+        // evict a disconnected member, so the response must not extend our session.
         if (this.#answers.delete(correlationId))
           onAnswer(heartbeat && memberResponse({ heartbeat }));
       },
@@ -204,7 +207,7 @@ export class CoordinatorLink {
     else this.#retryLater('the partition with the state of the group has no leader');
   }
 
-  /** Asks a broker, which creates the topic with the state of all groups if it does not exist yet. */
+  /** Sends FindCoordinator to any broker. That also creates the internal topic for group state, if it is missing. */
   async #search(): Promise<void> {
     if (this.#isSearching) return;
     this.#isSearching = true;
@@ -259,10 +262,11 @@ export class CoordinatorLink {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
     const code = error?.code;
-    // The member has lost the right to read a topic, which the coordinator treats as a disconnect.
-    // Reconnect: if the topic only matched a pattern, the member can continue without it.
+    // The coordinator disconnects a member that loses the right to read a topic. That is not fatal:
+    // if the topic only matched a subscription pattern, the member can reconnect without it.
     const isRevocation = code === 'TOPIC_AUTHORIZATION_FAILED';
-    // Network failures have no error code, so a code means that the broker ended the stream.
+    // The broker ended the stream if there is no error, or one with a code. Network errors have
+    // none.
     const isByBroker = error === undefined || (code !== undefined && !isRevocation);
     this.#events.onEnded(isByBroker ? 'ended by the coordinator' : 'cut');
     this.#forgetAnswers();

@@ -7,7 +7,7 @@ import type { ClusterView } from '../cluster-view.ts';
 
 export interface Coordinator {
   readonly address: string;
-  /** Epoch of the leader; -1: unknown. */
+  /** The leader epoch of the internal topic's partition that this coordinator leads, or -1 if it is unknown. */
   readonly leaderEpoch: number;
 }
 

@@ -1,10 +1,10 @@
 /**
  * A consumer that shares the partitions of its topics with the other consumers of its group.
+ * `Membership` sends the heartbeats, `Assignments` applies rebalances and commits offsets, and
+ * `PartitionSet` fetches the records.
  *
- *   Membership: which partitions it has --> Assignments --> PartitionSet reads them --> a loop, or `run`, processes records
- *                                                    ^--------- offsets to commit ------------------'
- *
- * Before a record is handed out, the lease is checked: a partition never has two owners (invariant G1).
+ * Before it returns a record, the consumer checks that its group session cannot have expired. So
+ * two members never read a partition at the same time (invariant G1).
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import { checkedEpoch, checkedOffset } from '../consumer/consumer-options.ts';
@@ -30,9 +30,9 @@ import { runSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
 import { Runner } from './runner.ts';
 
-/** This consumer as the group sees it. */
+/** A consumer's member id and member epoch in its group. */
 export interface GroupMemberIdentity {
-  /** The `clientId` and a random part. The same for the life of the consumer. */
+  /** The member id: the `clientId` plus a random suffix. It stays the same when the consumer rejoins. */
   readonly id: string;
   /** Increases with each change of the assignment. 0: not a member at the moment. */
   readonly epoch: number;
@@ -137,9 +137,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   }
 
   /**
-   * A stream of record objects. A record counts as processed when the next one is read from the stream. If you pipe it, that
-   * can be before the last stream has finished with it: use `autoCommit: false` then, and `commit`. Destroying the stream
-   * closes the consumer.
+   * Returns a stream of records; destroying it closes the consumer. A record counts as processed
+   * once the next one is read. In a pipeline, it may thus be committed before later stages have
+   * handled it. To prevent that, set `autoCommit: false` and call `commit` yourself.
    */
   stream(): RecordStream<ConsumedRecord<Key, Value>> {
     const last = new LastReturned();
@@ -179,8 +179,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   }
 
   /**
-   * Joins the group. Resolves when this consumer has its first partitions, or knows that there are none for it yet, and the
-   * group will read all that is sent from now on. The first read joins automatically.
+   * Joins the group; the first read does so too. Resolves once this consumer has its first
+   * assignment, which may be empty. The group will not miss any record that is produced after that.
    */
   async start(): Promise<void> {
     await this.#joined();
@@ -189,7 +189,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   // ------------------------------------------------------------------------------------------ partitions
 
-  /** This consumer as the group sees it, for logs. */
+  /** This consumer's member id and epoch, for use in log messages. */
   get member(): GroupMemberIdentity {
     const { memberId: id, epoch } = this.#assignments.membership;
     return { id, epoch };
@@ -293,8 +293,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
     const assignments = consumer.#assignments;
-    // Block revocation of the partitions until the `OffsetSnapshot` exists, which then blocks it
-    // too.
+    // Finishing the current records would let a pending revocation proceed. Hold it back until the
+    // `OffsetSnapshot` is created, which then holds it back until the transaction ends.
     const { ownerships } = assignments;
     for (const ownership of ownerships) ownership.enter();
     if (!assignments.callbacks.isInside) for (const last of consumer.#lastReturned) last.finish();

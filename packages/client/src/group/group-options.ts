@@ -31,7 +31,7 @@ export interface AssignmentChange {
   readonly partitions: readonly TopicPartition[];
   /** A human-readable reason for the change, for example "member a left". */
   readonly reason: string;
-  /** The epoch of this member. Of two members that have had a partition, the later one had the higher epoch. */
+  /** This consumer's member epoch. A partition's next owner always has a higher epoch than its previous one. */
   readonly memberEpoch: number;
 }
 
@@ -87,16 +87,17 @@ export interface GroupConsumerOptions<Key, Value> extends ReadingOptions<Key, Va
    * 1 h. Default: 300,000.
    */
   readonly rebalanceTimeoutMs?: number;
-  /** The consumer has new partitions. They are read when this has finished, also if it is async. */
+  /** Called when partitions are assigned to this consumer. It is awaited before they are read. */
   readonly onAssigned?: (change: AssignmentChange) => unknown;
   /**
-   * The consumer gives up partitions: their current records are processed, and no more follow. Other consumers get the partitions
-   * when this has finished, also if it is async. Offsets can still be committed.
+   * Called when partitions are revoked, after their records in progress have finished. It can still
+   * commit offsets, and is awaited before other consumers get the partitions.
    */
   readonly onRevoked?: (change: AssignmentChange) => unknown;
   /**
-   * Other consumers may already have the partitions: nothing can be committed. Handlers that still run have been told to stop
-   * by their signal. The consumer joins the group again by itself.
+   * Called when the consumer has dropped out of its group. Others may already own the partitions,
+   * so offsets cannot be committed, and running handlers' signals are aborted. It rejoins by
+   * itself.
    */
   readonly onLost?: (loss: AssignmentLoss) => unknown;
 }
@@ -104,7 +105,7 @@ export interface GroupConsumerOptions<Key, Value> extends ReadingOptions<Key, Va
 export interface GroupSettings {
   readonly group: string;
   readonly topics: readonly string[];
-  /** RE2 syntax; empty: none. */
+  /** The regular expression (RE2) for the topics to subscribe to, or an empty string if there is none. */
   readonly topicPattern: string;
   readonly autoCommit: boolean;
   readonly autoCommitIntervalMs: number;
@@ -141,7 +142,7 @@ const OFFSET_NAMES: NamesOf<GroupOffset> = {
   metadata: true,
 };
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates a group consumer's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function groupSettings<Key, Value>(
   options: GroupConsumerOptions<Key, Value>,
 ): GroupSettings {
@@ -197,7 +198,7 @@ function flagsOf(pattern: RegExp): string {
   throw invalid('a topic pattern', 'a regular expression without flags, or with i', pattern);
 }
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates the offsets that the application passes to `commit`. Throws INVALID_ARGUMENT. */
 export function checkOffsets(offsets: readonly GroupOffset[]): void {
   for (const each of list('offsets', offsets)) {
     if (typeof each === 'object' && each !== null && 'value' in each) {

@@ -22,7 +22,7 @@ interface GroupStartDeps {
   readonly ports: ClientPorts;
   readonly link: CoordinatorLink;
   readonly partitions: Pick<PartitionSet<unknown, unknown>, 'find' | 'checkNotEnded'>;
-  /** Returns the group's partitions that may start at their log end offset if nothing is committed. */
+  /** Lists the partitions that, without a committed offset, may start at the log end, as with `from: 'latest'`. */
   readonly atEnd: () => readonly TopicPartition[];
 }
 

@@ -1,6 +1,6 @@
 /**
- * Work that must be done in order within a lane, for example all records with the same key. Different lanes are worked on
- * at the same time.
+ * Schedules work in "lanes": queues such as the records of one key or partition. The items of an
+ * ordered lane run one after the other, while different lanes run concurrently.
  */
 import { Fifo } from '@relevo/base/fifo';
 
@@ -17,7 +17,7 @@ export interface Work<Item> {
 }
 
 export class Lanes<Item> {
-  /** Lanes with waiting items or current work. */
+  /** The queues ("lanes") that have waiting or running items, by name. There is one per record key or partition. */
   readonly #lanes = new Map<string, Lane<Item>>();
   /** The lanes (per-key or per-partition queues) whose next items can be started now. */
   readonly #ready = new Fifo<Lane<Item>>();
@@ -39,12 +39,12 @@ export class Lanes<Item> {
     this.#ready.push(lane);
   }
 
-  /** Takes up to `max` items from the next ready queue. If it is ordered, it is blocked until `done` is called. */
+  /** Takes up to `max` items from the next ready queue. An ordered queue then yields no more until `done` is called. */
   next(max: number): Work<Item> | undefined {
     const lane = this.#ready.shift();
     const first = lane?.items.shift();
     if (lane === undefined || first === undefined) return undefined;
-    // Start with a literal: on a push to an empty array, V8 allocates room for 17 items.
+    // `[first]` saves memory: a push to an empty array would make V8 allocate 17 slots.
     const items: Item[] = [first];
     for (let item = lane.items.peek(); item !== undefined && items.length < max;) {
       items.push(item);

@@ -13,14 +13,14 @@ interface Returned {
  * application requests the next ones, but not if its loop exits by `break` or an error.
  */
 export class LastReturned {
-  /** The records returned last. They are kept until the next read, so `commit` can see if their partition was lost. */
+  /** The records that the iterator returned last. `commit` uses them to check if their partition has been lost. */
   #items: Returned[] = [];
   #isOver = false;
 
   add(ownership: Ownership, offset: number): void {
     ownership.enter();
     const item = { ownership, open: ownership.open(offset), lastOffset: offset };
-    // Start with a literal: on a push to an empty array, V8 allocates room for 17 items.
+    // `[item]` saves memory: a push to an empty array would make V8 allocate 17 slots.
     if (this.#isOver) this.#items = [item];
     else this.#items.push(item);
     this.#isOver = false;
@@ -60,7 +60,7 @@ export class LastReturned {
     this.abandon();
   }
 
-  /** Releases the last returned records without marking them as processed, so their offsets are not committed. */
+  /** Lets a revocation proceed without the iterator's latest records. It does not mark them as processed. */
   abandon(): void {
     if (this.#isOver) return;
     this.#isOver = true;

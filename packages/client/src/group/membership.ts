@@ -1,7 +1,4 @@
-/**
- * Keeps this consumer in its group: sends heartbeats, and moves from the partitions that it has to those that it should
- * have, one step at a time.
- */
+/** Keeps this consumer in its group: sends heartbeats, and applies the assignments in their responses. */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
@@ -26,11 +23,11 @@ export interface Loss {
 export interface MembershipEvents {
   /** Called when partitions have been assigned to this member. */
   onTaken(partitions: readonly GroupPartition[], reason: string): Promise<void>;
-  /** Another member gets the partitions as soon as the promise is fulfilled. */
+  /** Called when partitions are revoked. Other members get them once the returned promise resolves. */
   onGivenUp(partitions: readonly GroupPartition[], reason: string): Promise<void>;
   /** Called when the member has dropped out of the group, so other members may already own its partitions. */
   onLost(loss: Loss): void;
-  /** Records can be returned again, after `mayRead` was false. */
+  /** Called when a heartbeat has confirmed the membership, so the consumer may return records (again). */
   onRenewed(): void;
   /** The consumer cannot be a member of the group. */
   onFailed(error: RelevoError): void;
@@ -43,7 +40,7 @@ const INTERVAL_MAX_MS = 60_000;
 const FIRST_INTERVAL_MS = 1_000;
 /** If the coordinator does not answer a joining member within this time, the member reconnects. */
 const JOIN_TIMEOUT_MS = 5_000;
-/** How long a member tries to leave, even across a failover. Otherwise its partitions wait for the session timeout. */
+/** How long to keep trying to leave the group. If that fails, our partitions stay idle until the session expires. */
 const LEAVE_TIMEOUT_MS = 3_000;
 /** How long to wait until a static member that crashed, and had the same instance id, is removed. */
 const INSTANCE_WAIT_MS = 60_000;
@@ -53,7 +50,7 @@ const FAILOVER_MS = 2_000;
 const WARN_MS = 5_000;
 const WARN_AGAIN_MS = 30_000;
 
-/** Refusals that mean: the member was removed, and can join again. */
+/** The heartbeat errors which mean that the member was removed from its group, and can rejoin. */
 const REMOVED: ReadonlySet<ErrorCode> = new Set([
   'FENCED_MEMBER_EPOCH',
   'UNKNOWN_MEMBER_ID',
@@ -61,7 +58,7 @@ const REMOVED: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 export class Membership {
-  /** Set while this consumer tries to become a member. */
+  /** While this consumer is trying to join its group: since when, and why it has not succeeded yet. */
   joining: Wait | undefined;
   readonly #deps: LinkDeps;
   readonly #events: MembershipEvents;
@@ -71,7 +68,7 @@ export class Membership {
   #intervalMs = FIRST_INTERVAL_MS;
   #timer: TimerHandle | undefined;
   #nextMs = 0;
-  /** When the heartbeat was sent that is not answered yet. */
+  /** When the in-flight heartbeat was sent, in monotonic ms; undefined if none is in flight. */
   #askedMs: number | undefined;
   #mustAsk = false;
   #mustTellAll = true;
@@ -109,12 +106,12 @@ export class Membership {
     return this.#state.epoch;
   }
 
-  /** The last epoch that this member had, also after it has lost its partitions. */
+  /** The most recent member epoch. Unlike `epoch`, it is not reset to 0 when the member drops out of the group. */
   get lastEpoch(): number {
     return this.#lastEpoch;
   }
 
-  /** Counts how often the member has lost its partitions. Operations from an earlier round are stale. */
+  /** How many times the member has dropped out of the group. Async code compares it to detect that it is outdated. */
   get round(): number {
     return this.#round;
   }
@@ -135,7 +132,7 @@ export class Membership {
     return this.#joined.promise;
   }
 
-  /** Whether records may be handed out now. If the lease is over, the partitions are lost before this returns. */
+  /** Whether records may be returned to the application. If the group session has expired, this triggers `onLost`. */
   mayRead(): boolean {
     if (this.#isOver || !this.#state.isMember) return false;
     const state = this.#state.lease.at(this.#now());
@@ -310,7 +307,10 @@ export class Membership {
 
   // --------------------------------------------------------------------------------------------- time
 
-  /** Aligns the heartbeats of all members of a process, so that those on one connection share a lease renewal. */
+  /**
+   * Returns when the next heartbeat is due. That is a multiple of the interval, so that all members
+   * in this process are due together, and can share one request.
+   */
   #nextBeatMs(sentMs: number): number {
     return (Math.floor(sentMs / this.#intervalMs) + 1) * this.#intervalMs;
   }

@@ -25,7 +25,7 @@ type Source = Pick<
 
 export class OffsetSnapshot {
   readonly group: string;
-  /** The partitions with something to commit. */
+  /** The offsets to commit, one entry per partition. */
   readonly entries: readonly Entry[];
   /**
    * Resolves when the consumer's earlier transactions have ended. Await it and call `check` before
@@ -37,8 +37,8 @@ export class OffsetSnapshot {
   readonly #dropped: string | undefined;
 
   /**
-   * Pass `dropped`, a partition name, if the consumer has lost or rewound uncommitted records
-   * there; the snapshot is then invalid. `reachedIn` returns the offset to commit for a partition.
+   * Collects the offsets to commit. `dropped` names a partition that was lost or rewound after the
+   * application got uncommitted records from it. If it is given, the transaction will be aborted.
    */
   constructor(
     group: string,
@@ -82,7 +82,7 @@ export class OffsetSnapshot {
     );
   }
 
-  /** Builds the commit requests, with an epoch in which the member owns the partitions. Throws like `check`. */
+  /** Builds the offset commit requests. Throws FENCED_MEMBER_EPOCH if a partition has been lost or rewound. */
   requests(): CommitOffsetsRequest[] {
     this.check();
     const offsets = this.entries.map(({ ownership: { topicId, topic, partition }, reached }) => ({

@@ -12,7 +12,7 @@ import { assignmentOf } from '@relevo/client-core/group/member-state';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import type { Membership } from './membership.ts';
 
-/** An offset of a partition for which the group has committed something. */
+/** A group's committed offset for one partition. */
 export interface GroupOffset extends TopicPartition {
   /** The next offset to read: the offset of the last processed record + 1. */
   readonly offset: number;
@@ -52,8 +52,8 @@ export class GroupOffsets {
    * UNKNOWN_TOPIC_OR_PARTITION if a topic was deleted. The offsets of other topics are committed then.
    */
   commit(offsets: readonly OwnOffset[]): Promise<void> {
-    // Capture the member epoch now, so the commit is rejected if a partition is revoked while it
-    // waits.
+    // Read the member epoch before queueing behind earlier commits. If a partition is revoked in
+    // the meantime, the old epoch makes the coordinator reject this commit.
     const { round, epoch } = this.#membership;
     const done = this.#last.then(async () => {
       let gone: RelevoError | undefined;
@@ -71,7 +71,7 @@ export class GroupOffsets {
     return done;
   }
 
-  /** Resolves when all commits have ended that began before. */
+  /** Resolves when all commits started so far have succeeded or failed. */
   settled(): Promise<void> {
     return this.#last;
   }
@@ -94,7 +94,7 @@ export class GroupOffsets {
       const { error, message, commit } = await this.#ask(offsets, epoch, leftMs);
       if (error !== 0) throw brokerError(what, error, message);
       const refusals = commit?.errors ?? [];
-      // Report a retriable error first, so that partitions that can still succeed are retried.
+      // If several partitions failed, prefer to throw a retriable error, so the commit is retried.
       const isHopeful = ({ error: each }: { readonly error: number }): boolean =>
         ERRORS[errorCodeOf(each)].retriable && !FINAL.has(errorCodeOf(each));
       const refused = refusals.find(isHopeful) ?? refusals[0];
@@ -139,8 +139,7 @@ export class GroupOffsets {
     const endMs = clock.monotonicMs() + TIMEOUT_MS;
     let refusals = 0;
     for (;;) {
-      // Stop if the consumer has dropped out of the group since the call began, even if it
-      // rejoined.
+      // Fail if the consumer dropped out of the group during this call, even if it has rejoined.
       if (round !== this.#membership.round || this.#membership.epoch === 0) {
         const message = `${what}: the consumer is not a member any more, and its partitions may have other owners`;
         throw new RelevoError('FENCED_MEMBER_EPOCH', message);

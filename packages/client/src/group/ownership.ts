@@ -25,13 +25,13 @@ export class Ownership implements AssignedPartition {
   readonly sinceMs: number;
   readonly reason: string;
   readonly reader: PartitionReader;
-  /** What was committed last, as far as this consumer knows. */
+  /** The partition's last committed offset, as far as this consumer knows. */
   committed: Reached | undefined;
   /** The metadata of the committed offset at which reading began. */
   metadata: string | undefined;
-  /** The application has committed this offset itself. Automatic commits do not go back behind it. */
+  /** The last offset that the application has passed to `commit`. Automatic commits never go below it. */
   committedByHand = 0;
-  /** The partition is given up as soon as nobody works on its records. */
+  /** Whether the partition is being revoked, which waits for its records in progress. */
   isClosing = false;
   /** Whether the partition is lost, so that another consumer may already own it. */
   isLost = false;
@@ -59,7 +59,7 @@ export class Ownership implements AssignedPartition {
     this.sinceMs = sinceMs;
     this.reason = reason;
     this.reader = reader;
-    // All running handlers of the partition share the signal, which Node.js would take for a leak.
+    // Every running handler may listen to this signal, so turn off Node.js's listener leak warning.
     setMaxListeners(Infinity, this.signal);
   }
 
@@ -68,7 +68,7 @@ export class Ownership implements AssignedPartition {
     return !this.isClosing && !this.isLost;
   }
 
-  /** Aborted when the application must stop to work on the records. */
+  /** The signal for this partition's handlers. It is aborted if they must stop, as when the partition is lost. */
   get signal(): AbortSignal {
     return this.#abort.signal;
   }
@@ -77,7 +77,7 @@ export class Ownership implements AssignedPartition {
     return this.progress.openCount;
   }
 
-  /** All records that the application got are in this range. Undefined: it got none. */
+  /** The range of offsets that were returned to the application; undefined if none were. */
   get returned(): OffsetRange | undefined {
     const to = Math.max(this.#highest, this.reader.position ?? 0);
     return this.#firstReturned < to ? { from: this.#firstReturned, to } : undefined;
@@ -95,7 +95,7 @@ export class Ownership implements AssignedPartition {
     this.progress.finish(records);
   }
 
-  /** Forgets the unfinished records, because a seek or a rewind moves the reader. */
+  /** Stops tracking the unfinished records. Call it before a seek or rewind changes the read position. */
   restart(): void {
     this.#highest = Math.max(this.#highest, this.reader.position ?? 0);
     this.committedByHand = 0;
@@ -104,7 +104,7 @@ export class Ownership implements AssignedPartition {
     this.reader.isHeld = false;
   }
 
-  /** What can be committed; undefined: the start offset is not known yet. */
+  /** Returns the offset that is safe to commit, or undefined if the partition has no read position yet. */
   reached(): Reached | undefined {
     const { position, positionEpoch = -1 } = this.reader;
     if (position === undefined) return undefined;
@@ -126,7 +126,7 @@ export class Ownership implements AssignedPartition {
     return this.#atWork === 0;
   }
 
-  /** Resolves when the application works on none of the records, or the partition is lost. */
+  /** Resolves when no record of this partition is being processed any more, or when the partition is lost. */
   idle(): Promise<void> {
     if (this.isIdle || this.isLost) return Promise.resolve();
     this.#idle ??= deferred();

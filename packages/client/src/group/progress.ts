@@ -6,9 +6,9 @@ import { Fifo } from '@relevo/base/fifo';
 import { deferred } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 
-/** A record, or several in a row, that the application got or will get. */
+/** The processing state of one consumed record, or of several consecutive ones. */
 export interface OpenRecords {
-  /** The offset of the first record. */
+  /** The offset of the record, or of the first one if this entry tracks several. */
   readonly offset: number;
   /** The leader epoch at `offset - 1`, or -1 if it is unknown. */
   readonly epochBefore: number;
@@ -83,7 +83,10 @@ export class Progress {
     if (this.#open.size === 0) this.#allFinished?.resolve();
   }
 
-  /** Resolves when all handed-out records are processed; undefined if they are. Only the last caller is woken. */
+  /**
+   * Returns a promise that resolves when all records in progress are finished, or undefined if
+   * there are none. A second call replaces the first call's promise, which then never resolves.
+   */
   untilFinished(): Promise<void> | undefined {
     return this.#open.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
   }
@@ -96,7 +99,7 @@ export class Progress {
     this.unfinishedCount = 0;
   }
 
-  /** The offset to commit. `position`: where reading will continue. */
+  /** Returns the offset to commit: that of the oldest unfinished record, or the read `position` if there is none. */
   reached(position: Reached): Reached {
     const first = this.#open.peek();
     if (first === undefined) return position;

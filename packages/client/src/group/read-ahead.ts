@@ -1,9 +1,10 @@
 /**
- * Limits how far `consumer.run` reads past a partition's oldest unfinished record. The limit is
- * small, because those records cannot be committed yet, and are processed again after a rebalance.
+ * Limits how far `consumer.run` reads past a partition's oldest unfinished record. Later records
+ * cannot be committed yet, and would be processed again after a rebalance, so the limit is small.
  *
- * It grows, up to `aheadBytes` of memory, to fill batches or to let other keys overtake a stuck
- * record. Finished records count too, as they share fetch buffers with unfinished ones.
+ * It is raised to fill a batch handler's batches, or to process other keys while one record hangs
+ * or fails. The `aheadBytes` option then caps the memory. Finished records count towards that cap,
+ * because unfinished ones keep their shared fetch buffers alive.
  */
 import type { Ports } from '@relevo/base/ports';
 import type { RecordView } from '@relevo/record/records';
@@ -29,7 +30,7 @@ export class ReadAhead {
   readonly #window: number;
   readonly #bytesMax: number;
   readonly #mayOvertake: boolean;
-  /** Since when each stuck record has blocked its partition, in monotonic ms. */
+  /** For each hanging or failing record that has brought its partition to a halt: since when, in monotonic ms. */
   readonly #holdingMs = new WeakMap<OpenRecords, number>();
   /** Caches the bytes of records read ahead in all partitions; undefined if the sum must be recomputed. */
   #bytes: number | undefined;
@@ -61,7 +62,7 @@ export class ReadAhead {
     if (ownership.openCount >= this.#limitOf(ownership)) ownership.reader.isHeld = true;
   }
 
-  /** Resumes a partition that had read too far ahead, once its backlog is half the limit. Returns true if it did. */
+  /** Resumes a partition that hit its read-ahead limit, once it is down to half of that. Returns true if resumed. */
   review(ownership: Ownership): boolean {
     this.#bytes = undefined;
     const { reader } = ownership;
@@ -81,8 +82,8 @@ export class ReadAhead {
   }
 
   #limitOf({ progress: { stuckCount } }: Ownership): number {
-    // While a record's handler hangs or fails, keep reading, so that other keys proceed. But if
-    // very many do, the cause is probably an outage, and further records would only use up their
+    // If a few records hang or fail, keep reading, so that records with other keys get processed.
+    // If hundreds do, there is probably an outage, and further records would only waste their
     // retries.
     const isOvertaking = this.#mayOvertake && stuckCount > 0 && stuckCount < this.#window;
     const wanted = isOvertaking ? Infinity : this.#window;

@@ -12,11 +12,12 @@ import type {
 import { checkNames, invalid, oneOf, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 
-/** What groups and processors take besides their handler. */
+/** The options of `run` for group consumers and processors, apart from the handler. */
 export interface GroupHandlingOptions extends HandlingOptions {
   /**
-   * About how much memory records may take, in all partitions together, to fill batches or to let other keys overtake a record
-   * that fails or hangs. A record counts with its bytes, its outputs and 512 more. Up to 4 GiB. Default: 64 MiB.
+   * The approximate memory limit, over all partitions, for records that are read ahead. That
+   * happens to fill batches, or to process other keys while one record fails or hangs. Each record
+   * counts as its size plus its outputs plus 512 bytes. Up to 4 GiB. Default: 64 MiB.
    */
   readonly aheadBytes?: number;
 }
@@ -32,7 +33,7 @@ export interface BatchRunOptions<Key, Value> extends GroupHandlingOptions {
     records: readonly ConsumedRecord<Key, Value>[],
     context: HandlerContext,
   ) => unknown;
-  /** At most this many records per call, 1 to 10,000. A call gets those that are fetched, and does not wait for more. Default: 100. */
+  /** The most records per `batchHandler` call, 1 to 10,000. It does not wait for a full batch. Default: 100. */
   readonly batchRecords?: number;
 }
 
@@ -66,7 +67,7 @@ const NAMES: NamesOf<RecordRunOptions<never, never> & BatchRunOptions<never, nev
   ...GROUP_HANDLING_NAMES,
 };
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates the `retry` option and fills in defaults. Throws INVALID_ARGUMENT. */
 export function retrySettings(
   retry: RetryOptions,
 ): Pick<RunSettings<never, never>, 'attempts' | 'backoff'> {
@@ -81,7 +82,7 @@ export function retrySettings(
   };
 }
 
-/** `reads`: whether the consumer reads a topic. Throws INVALID_ARGUMENT. */
+/** Validates the options of `consumer.run` and fills in defaults. Throws INVALID_ARGUMENT. */
 export function runSettings<Key, Value>(
   options: RunOptions<Key, Value>,
   reads: (topic: string) => boolean,

@@ -1,13 +1,10 @@
 /**
- * Calls handlers for the records of a consumer, several at the same time.
+ * Implements `consumer.run`: calls the handler for fetched records, several at a time.
  *
- *   fetched --take--> waiting in its lane --> handler --ok--> finished
- *                                     ^          '--error--> backoff (its lane waits, others go on)
- *                                     '-------------------------'
- *                                                '--last attempt--> dead-letter topic | the consumer fails
- *
- * A lane is a partition, or a key. Records of partitions that are given up or lost are dropped before their handler starts.
- * Those of paused partitions wait there.
+ * Records wait in one queue ("lane") per partition or key. A failed record is retried after a
+ * backoff, which blocks only its own lane. After the last attempt, it goes to the dead-letter
+ * topic, or the consumer fails. Queued records are dropped if their partition is revoked or lost,
+ * and keep waiting if it is paused.
  */
 import type { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/base/fifo';
@@ -53,13 +50,13 @@ interface Task<Key, Value> {
 
 interface Job<Key, Value> {
   readonly work: Work<Task<Key, Value>>;
-  /** How often the handler was called. */
+  /** How many times the handler has been called for these records. */
   attempts: number;
 }
 
 interface Failure<Key, Value> {
   readonly task: Task<Key, Value>;
-  /** The time of the first failure, monotonic. */
+  /** When the record's handler first failed, in monotonic ms. */
   readonly sinceMs: number;
   readonly failures: number;
   readonly error: string;
@@ -112,7 +109,7 @@ export class Runner<Key, Value> {
     lookForDeadLetterTopic(settings.deadLetterTopic, deps);
   }
 
-  /** Starts as many handlers as possible. Call it whenever this may have changed. */
+  /** Starts handlers for waiting records, up to the concurrency limit. Call it whenever one may have become ready. */
   pump(): void {
     while (!this.#isOver && this.#running < this.#settings.concurrency && this.#host.mayRead()) {
       const job = this.#next();
@@ -124,7 +121,7 @@ export class Runner<Key, Value> {
     }
   }
 
-  /** Marks the records in `slow` as stuck, which lets the runner read further ahead and process other keys. */
+  /** Marks the `slow` records as hanging. That lifts the read-ahead limit, so that other keys can be processed. */
   review(slow: ReadonlySet<object>): void {
     for (const tasks of this.#slots) {
       if (tasks?.[0] !== undefined && slow.has(tasks[0].record)) this.#markStuck(tasks);
@@ -145,7 +142,7 @@ export class Runner<Key, Value> {
     return troubles;
   }
 
-  /** Requeues the handler calls postponed by `pause`, if their partition has since been resumed or revoked. */
+  /** Requeues the records that waited because their partition was paused, unless it still is, and starts handlers. */
   resume(): void {
     for (const [ownership, jobs] of this.#paused) {
       if (ownership.isOpen && ownership.reader.isPaused) continue;
@@ -165,7 +162,7 @@ export class Runner<Key, Value> {
     });
   }
 
-  /** How many records of the partition are taken, and wait for a handler or for their next attempt. */
+  /** How many records of the partition are queued for a handler, or waiting for a retry. */
   waitingIn(ownership: Ownership): number {
     let count = ownership.progress.unfinishedCount;
     for (const tasks of this.#slots)
@@ -173,14 +170,14 @@ export class Runner<Key, Value> {
     return count;
   }
 
-  /** No handler starts any more. */
+  /** Stops starting handlers, and cancels scheduled retries. Running handlers continue. */
   stop(): void {
     this.#isOver = true;
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
   }
 
-  /** Frees everything, when the last handler has ended. */
+  /** Stops, and closes the dead-letter producer. Call it after the last handler has ended. */
   close(): void {
     this.stop();
     this.#letters.close();
@@ -200,17 +197,17 @@ export class Runner<Key, Value> {
     if (this.#isPulling) return;
     this.#isPulling = true;
     this.#host.partitions
-      // If no record is new but a queued batch is ready, return 0 to stop waiting and run its
-      // handler.
+      // Wait for new records, or until already queued ones can be handled. Any number ends the
+      // wait.
       .next(() => this.#pullBatch() ?? (this.#fillBatch() ? 0 : undefined))
       .then(
         ({ done }) => {
           this.#isPulling = false;
-          // Start handlers with `resume`, not `pump`. It also discards the postponed calls of
-          // partitions that were paused and then revoked, which would block newer records.
+          // `resume` starts handlers. It also clears out records left over from partitions that
+          // were revoked while paused, which would otherwise block newer records in their queues.
           if (done !== true) this.resume();
         },
-        // The consumer has failed, and reports the error itself.
+        // Reading has failed. Just stop here, because the consumer already reports that error.
         () => this.stop(),
       );
   }
@@ -289,7 +286,7 @@ export class Runner<Key, Value> {
     try {
       const { signal } = ownership;
       const failure = await this.#call(tasks, { signal, attempt: job.attempts });
-      // A handler that was told to stop may return without having done its work.
+      // An aborted handler may have returned early, so do not mark its records as processed.
       if (signal.aborted) this.#done(job);
       else if (failure === undefined || (await this.#isBuried(job, tasks, failure.error))) {
         for (const task of tasks) ownership.finish(task.open);

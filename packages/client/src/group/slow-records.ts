@@ -7,16 +7,19 @@ import type { HandlerTrouble } from '../handlers/handler-state.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import type { Ownership } from './ownership.ts';
 
-/** A record or a batch that a handler or a loop works on. */
+/** A record or batch that the application is processing, in a handler or a for-await loop. */
 export interface BusyRecords<Partition = Ownership> {
-  /** An object that stays the same while the work lasts. For a handler, it is the first record. */
+  /** Identifies this record or batch from one periodic check to the next. For a handler, it is the first record. */
   readonly id: object;
   readonly ownership: Partition;
   readonly offset: number;
   readonly lastOffset: number;
 }
 
-/** Half of the default `group.stall.ms`, so that the log has the warning when brokers report the stall. */
+/**
+ * A record that takes this long to process is logged as slow. It is half the default of
+ * `group.stall.ms`, so the warning is already there when brokers report the group as stalled.
+ */
 const SLOW_MS = 30_000;
 
 export class SlowRecords {

@@ -2,18 +2,18 @@
 import type { TopicPartition } from '../topic-partition.ts';
 
 export interface HandlerState {
-  /** The handlers and loops that work on a record at the moment. */
+  /** How many handlers and for-await loops are processing a record right now. */
   readonly running: number;
   readonly troubles: readonly HandlerTrouble[];
 }
 
 /** A record on which the application makes no progress. */
 export interface HandlerTrouble extends TopicPartition {
-  /** `holding` means that this unfinished record blocks its whole partition, as the read-ahead limit is reached. */
+  /** `holding` means that the partition cannot be read any further until this record is finished. */
   readonly kind: 'hanging' | 'failing' | 'holding';
   readonly offset: number;
   readonly forMs: number;
-  /** Failed attempts in a row. A queue counts those of all its jobs, because the next attempt may go to another worker. */
+  /** The number of consecutive failed attempts. A queue worker counts across jobs, as retries may go elsewhere. */
   readonly failures?: number;
   /** The message of the last failure. */
   readonly error?: string;

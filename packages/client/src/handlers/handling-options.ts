@@ -2,7 +2,7 @@
 import { DAY_MS, checkNames, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 
-/** What a handler knows besides the records. */
+/** The second argument of a handler. */
 export interface HandlerContext {
   /**
    * Aborted when the handler times out, or its records may have moved to another instance. From
@@ -14,7 +14,7 @@ export interface HandlerContext {
 }
 
 export interface RetryOptions {
-  /** How often a handler is called for a record before the record counts as failed, 1 to 1,000,000; in a queue, to 1,000. Default: 5. */
+  /** How many times a record is tried before it counts as failed, 1 to 1,000,000 (in a queue, 1,000). Default: 5. */
   readonly attempts?: number;
   /** Wait before the second attempt, in ms. Each further wait is twice as long. Default: 100; in a queue, 0. */
   readonly initialMs?: number;
@@ -28,8 +28,9 @@ export interface HandlingOptions {
   /** How many handlers run at the same time, 1 to 10,000. Default: 1; in a processor, 64. */
   readonly concurrency?: number;
   /**
-   * What is handled in order: all records of a partition, those with the same key, or none. With `key`, records without a key
-   * have no order. Default: partition; in a queue, which cannot order whole partitions, none.
+   * Which records are handled in order: those of one `partition`, those with the same `key`
+   * (records without a key are unordered), or `none`. Queues do not support `partition`. Default:
+   * partition; in a queue, none.
    */
   readonly by?: Ordering;
   /** What happens when a handler throws or rejects, except with an `UnrecoverableError`. Other partitions or keys continue meanwhile. */

@@ -6,20 +6,17 @@ import type { HandlerContext } from './handling-options.ts';
 interface TimeLimit {
   readonly timeoutMs: number | undefined;
   readonly timers: Timers;
-  /** Resolves when the reader is closed. From then on, a hanging handler's timer must not keep the process alive. */
+  /** Resolves when the consumer or worker is closed. Timers are then cancelled, so that the process can exit. */
   readonly closed: Promise<void>;
 }
 
 /**
- * A timeout is split into this many consecutive timers. A blocked event loop then uses up only one
- * of them, so a CPU-bound handler does not make the other handlers time out.
+ * A handler's timeout runs as this many consecutive timers. However long one handler blocks the
+ * event loop, each of the others thus loses only a tenth of its time, instead of timing out.
  */
 const STEPS = 10;
 
-/**
- * Gives each call of a handler a timeout. The call then rejects, so a handler that ignores its
- * signal frees its slot. Without a timeout, records need no timer or signal of their own.
- */
+/** Wraps a handler so that each call rejects after `timeoutMs`, even if the handler ignores its abort signal. */
 export function withTimeout<Input, Context extends HandlerContext>(
   handler: (input: Input, context: Context) => unknown,
   { timeoutMs, timers, closed }: TimeLimit,

@@ -1,4 +1,4 @@
-/** Describes what a reader is doing. It is worked out when somebody asks, so reading pays nothing for it. */
+/** Works out a consumer's state for health checks. It runs only on request, so it does not slow down consuming. */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterView } from '../cluster-view.ts';
@@ -17,7 +17,7 @@ const UNREAD_MS = 30_000;
 
 export class ReadingActivity {
   readonly #clock: Clock;
-  /** Detects an application that has stopped reading: the sum of all read positions, and since when it is unchanged. */
+  /** The sum of all read positions, and when it last changed. It shows if the application has stopped reading. */
   #standstill: { readonly sum: number; readonly sinceMs: number } | undefined;
 
   constructor(clock: Clock) {

@@ -1,8 +1,8 @@
 /**
  * Derives liveness and readiness from the state of a client's consumers, workers and producers.
  *
- * A disconnected client counts as live, because a restart would only lose buffered records. Outages
- * do not count towards a handler's time limit, because it may just be waiting for a send.
+ * A disconnected client counts as live, because a restart would only lose buffered records. A
+ * hanging handler is excused during a cluster outage, because it may just be waiting for a send.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { Metadata } from '../metadata.ts';
@@ -23,7 +23,7 @@ interface HealthDeps {
 /** A problem is reported only after this long. Shorter ones are ordinary: a failover, a retry, a transaction. */
 const LASTING_MS = 5_000;
 const HANGING_MS = 600_000;
-/** The minimum of `hangingMs`, because readers do not report a hanging handler any earlier. */
+/** The lowest allowed `hangingMs` option. Consumers report a handler as hanging only after this long. */
 const HANGING_MS_MIN = 30_000;
 
 export class HealthCheck {

@@ -6,9 +6,9 @@ export interface HealthOptions {
 }
 
 export interface Health {
-  /** False: a restart would help. An outage of the cluster, an idle topic and a failing record do not make it false. */
+  /** False if restarting the process would help. A cluster outage or a failing record leaves it true. */
   readonly isLive: boolean;
-  /** The client is live, connected and not closing, its members have joined, and nothing is `unavailable`. */
+  /** Whether the client is live, connected and not closing, has joined its groups, and has no `unavailable` problem. */
   readonly isReady: boolean;
   /** Why the client is not live or not ready, for people. */
   readonly reasons: readonly string[];
@@ -38,7 +38,7 @@ export interface HealthProblem {
     | 'stopped';
   /** A human-readable description of the problem. */
   readonly message: string;
-  /** How long it has lasted, if that is known. */
+  /** How long the problem has lasted, if that is known. */
   readonly forMs?: number;
   readonly topic?: string;
   readonly partition?: number;

@@ -1,19 +1,19 @@
 /**
- * Commits a processor's or stream application's transaction while its handlers process further
- * records. If they block the event loop until the transaction times out, it is retried with the
- * same outputs while handlers are paused. That avoids processing its records again.
+ * Commits a transaction while handlers process further records. Handlers may block the event loop
+ * until the transaction times out. It is then retried with the same output records while handlers
+ * are paused, so the input records need not be processed again.
  */
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { TransactionRequest, Transactor } from '../transactions/transactor.ts';
 import { deferred } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 
-/** Handlers are paused once they have blocked the event loop for this fraction of a transaction's timeout. */
+/** If handlers block the event loop for this fraction of the transaction timeout, they pause until the commit. */
 const STARVED_PART = 1 / 4;
 const CHECKS_PER_TIMEOUT = 50;
-/** After handlers have delayed a commit by blocking the event loop, they are paused during this many further ones. */
+/** Once handlers have delayed a commit by blocking the event loop, they pause during this many later commits. */
 const PROTECTED_COMMITS = 100;
-/** The attempts per transaction. Each running handler can time one attempt out by blocking the event loop. */
+/** The most attempts per transaction. Many are needed, as each handler that blocks the event loop can fail one. */
 const ATTEMPTS_MAX = 100;
 
 export class BackgroundCommits {

@@ -1,4 +1,4 @@
-/** Internal: lets Relevo's libraries get a `TransactionalMember` from a client, even of another copy of the SDK. */
+/** Lets libraries such as streams create a `TransactionalMember`, even if they bundle their own copy of the SDK. */
 import { invalid } from '../options.ts';
 import type { TransactionalMember, TransactionalMemberOptions } from './transactional-member.ts';
 
@@ -10,7 +10,7 @@ export function setMemberFactory(client: object, value: MemberFactory): void {
   Object.defineProperty(client, FACTORY, { value });
 }
 
-/** Throws INVALID_ARGUMENT. */
+/** Returns the client's function for creating a `TransactionalMember`. Throws if `client` is not a Relevo client. */
 export function memberFactoryOf(client: object): MemberFactory {
   const factory: MemberFactory | undefined = Reflect.get(Object(client), FACTORY);
   if (factory !== undefined) return factory;

@@ -15,7 +15,7 @@ interface Room {
 }
 
 export class Outbox {
-  /** Inputs with an output that a broker has refused, by offset. They become dead letters when they are read again. */
+  /** The error for each input offset whose output a broker rejected. On the retry, that input is dead-lettered. */
   readonly refused: Map<number, RelevoError> = new Map();
   readonly #partition: { readonly rewinds: number };
   #waiting: Waiting[] = [];
@@ -30,8 +30,8 @@ export class Outbox {
   }
 
   /**
-   * Returns the first input offset below `offset` whose outputs no longer fit into the transaction,
-   * if any. It reduces `room`, the transaction's remaining capacity, by those that do fit.
+   * Finds the first input record below `offset` whose outputs do not fit into the transaction, and
+   * returns its offset. Those that fit are subtracted from `room`, the remaining capacity.
    */
   firstBeyond(room: Room, offset: number): number | undefined {
     for (const { outputs, bytes } of this.#below(offset)) {
@@ -59,7 +59,7 @@ export class Outbox {
       .sort((a, b) => a.outputs.offset - b.outputs.offset);
   }
 
-  /** Forgets the refused inputs below the committed offset, because they are not read again. */
+  /** Forgets the output errors of the input records below the committed `offset`, which are never retried. */
   committed(offset: number): void {
     for (const each of this.refused.keys()) if (each < offset) this.refused.delete(each);
   }

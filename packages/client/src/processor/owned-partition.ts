@@ -12,11 +12,11 @@ export interface OwnedPartition extends TopicPartition {
   readonly position: number | undefined;
   /** The metadata of the committed offset at which reading began; undefined if no offset was committed. */
   readonly metadata: string | undefined;
-  /** Unread offsets that can be read now; undefined: not known. */
+  /** The lag without the records that an open transaction holds back; undefined if it is unknown. */
   readonly lag: number | undefined;
   /** The number of offsets that cannot be read yet because of an open transaction. `lag` excludes them. */
   readonly blocked?: number;
-  /** The next record, if it has been fetched. The view changes with the next call. */
+  /** Returns the next fetched record, if any, without consuming it. The object is reused for later records. */
   peek(): RecordView | undefined;
   /** Moves past the record that `peek` has just returned. */
   advance(): void;

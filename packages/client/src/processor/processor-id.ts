@@ -12,6 +12,6 @@ export interface Owner {
 export const processorId = ({ prefix, group }: Owner, memberId: string): string =>
   `${prefix}processor:${memberId}@${group}`;
 
-/** Returns the `PREFIXprocessor:` part of a processor's transactional id, or undefined for any other id. */
+/** Returns `app.processor:` for the transactional id `app.processor:MEMBER@GROUP`; undefined for other formats. */
 export const lastingPartOf = (id: string): string | undefined =>
   /^.*?processor:(?=[^@]+@)/s.exec(id)?.[0];

@@ -66,7 +66,7 @@ export interface ProcessorOptions<Key, Value, OutKey, OutValue>
     ProcessorSetup<Key, Value, OutKey, OutValue>,
     ProcessorRunOptions<ProcessorHandler<Key, Value, OutKey, OutValue>> {}
 
-/** `key`, `value` and `serializers` are for the input. `from` is `earliest` by default. */
+/** A processor's options. `key`, `value` and `serializers` decode its input. `from` is `earliest` by default. */
 export interface ProcessorSetup<Key, Value, OutKey, OutValue>
   extends InputOptions, Pick<GroupConsumerOptions<Key, Value>, 'key' | 'value' | 'serializers'> {
   /** How to write the outputs, as for a producer. */
@@ -157,7 +157,7 @@ export function withRunOptions(
   return { ...others, handler };
 }
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates a processor's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function processorSettings(options: GivenOptions): ProcessorSettings {
   checkNames('processor', options, NAMES);
   const { group, topics, from = 'earliest', handler, output = {}, deadLetterTopic } = options;

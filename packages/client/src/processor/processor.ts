@@ -1,11 +1,10 @@
 /**
- * Consume, transform, produce, exactly once (KIP-447).
+ * Consumes, transforms and produces records exactly once (KIP-447).
  *
- *   consumer.run --> handler --> outbox of the partition --by time or size--> one transaction: outputs and offsets
- *        ^------------------- if it fails: back to the committed offsets -------------------'
- *
- * Handlers run outside of the transaction, so it is open for a few round trips only, and the next records are handled
- * meanwhile. A transaction takes each partition up to its first unfinished record.
+ * The handlers' output records are buffered. After a time or at a size limit, one transaction
+ * writes them and commits the input offsets, up to each partition's first unfinished record. If it
+ * fails, the consumer rewinds to the committed offsets. Handlers run outside of the transaction, so
+ * it lasts only a few round trips, during which further records are handled.
  */
 import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -43,7 +42,7 @@ import type { GivenOptions, ProcessorRunOptions, ProcessorSettings } from './pro
 import { HandlerTransform } from './transform.ts';
 import type { Outputs, RawRecord, Transform } from './transform.ts';
 
-/** How often a handler checks again while it waits for a heartbeat to confirm the lease. */
+/** How often a postponed handler checks whether a heartbeat has confirmed the group membership. */
 const HEARTBEAT_WAIT_MS = 10;
 
 interface ProcessorDeps extends ConsumerDeps {
@@ -55,7 +54,7 @@ interface ProcessorDeps extends ConsumerDeps {
 class Round {
   records = 0;
   bytes = 0;
-  /** Resolve it to commit without waiting for the interval. */
+  /** Resolving this commits the handled records now, instead of after `commitIntervalMs`. */
   readonly due = deferred<void>();
   /** Resolves when the transaction for these records begins. Later records go into the next transaction. */
   readonly taken = deferred<void>();
@@ -127,8 +126,8 @@ export class Processor<Handler = never> {
       },
       {
         ...deps,
-        // `Transform` creates the spans. The consumer's would miss errors that end in a dead
-        // letter.
+        // `HandlerTransform` traces the handler instead. It catches errors to make dead letters, so
+        // a span created by the consumer would never record them.
         tracing: undefined,
         onOpened: (consumer, activity) =>
           deps.onOpened(consumer, () => this.#withCommits(activity())),
@@ -161,7 +160,7 @@ export class Processor<Handler = never> {
     return this.#consumer.start();
   }
 
-  /** This instance as the group sees it, for logs. */
+  /** This processor's member id and epoch in its group, for use in log messages. */
   get member(): GroupMemberIdentity {
     return this.#consumer.member;
   }
@@ -179,7 +178,7 @@ export class Processor<Handler = never> {
   /** Finishes the running handlers, commits, and leaves the group, within 30 s. Do not wait for it in a handler. */
   async close(): Promise<void> {
     await this.#consumer.close();
-    // `run` reports the error.
+    // Ignore a failure here, because the promise of `run` already rejects with it.
     await this.#running?.catch(() => undefined);
   }
 
@@ -196,8 +195,8 @@ export class Processor<Handler = never> {
       isRandomId: true,
       timeoutMs: this.#settings.transactionTimeoutMs,
       producer: {
-        // Allow the maximum size, for dead letters. Normal outputs were checked when the handler
-        // sent them.
+        // Use the highest size limit, so that any input record fits as a dead letter. Normal
+        // outputs have already been checked against the user's limit.
         ...producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX }),
         compressesOversized: (topic: string) => topic === deadLetterTopic,
       },
@@ -228,7 +227,7 @@ export class Processor<Handler = never> {
       await wait;
       assignments.heldBack.delete(record);
     }
-    // After an abort or a rewind, the consumer does not count the record as processed.
+    // Skip the record if the handler was aborted or the partition rewound. It will be read again.
     if (context.signal.aborted || ownership.rewinds !== rewinds) return;
     const outbox = this.#outboxOf(ownership);
     const refusal = outbox.refused.get(record.offset);
@@ -254,7 +253,7 @@ export class Processor<Handler = never> {
     if (this.#turns.isOver(nowMs)) return this.#nextTurn.promise;
     const urgent = this.#commits.urgent();
     if (urgent !== undefined) return urgent;
-    // After a blocked event loop, wait for a heartbeat, which the next handler could delay further.
+    // If a blocked event loop has delayed heartbeats, let one succeed before the next handler runs.
     if (GroupConsumer.assignmentsOf(this.#consumer).membership.isUnsure())
       return sleepUnlessAborted(this.#deps.ports.timers, HEARTBEAT_WAIT_MS);
     this.#turns.started(nowMs);
@@ -299,8 +298,8 @@ export class Processor<Handler = never> {
 
   async #commit(transactor: Transactor, round: Round): Promise<void> {
     const { offsets, isPartial } = this.#nextOffsets();
-    // Skip an empty transaction, unless the previous one may still be open. Running a new one ends
-    // it, and until then the committed offsets cannot be fetched.
+    // With nothing to commit, skip the transaction, unless the previous one may still be open. An
+    // open transaction blocks offset fetches, and beginning a new one completes it.
     if (offsets.isEmpty && !transactor.isUnsettled) {
       this.#committing = undefined;
       return;

@@ -48,7 +48,7 @@ export interface TransactionalMemberOptions {
   /** Called when the member has dropped out of the group, so other members may already own its partitions. */
   readonly onLost: () => void;
   readonly onData: () => void;
-  /** The member has left the group for good. */
+  /** Called when the member has closed and left its group. `error` is set if a failure was the reason. */
   readonly onClosed: (error: RelevoError | undefined) => void;
 }
 
@@ -156,12 +156,12 @@ export class TransactionalMember {
     return ownership && this.#partitions.lag(ownership.reader);
   }
 
-  /** Undefined: the member does not have the partition. */
+  /** Returns the topic id of a partition, or undefined if the partition is not assigned to this member. */
   topicIdOf(partition: TopicPartition): string | undefined {
     return this.#assignments.find(partition)?.topicId;
   }
 
-  /** Whether the member's lease holds, so that nobody else has its partitions. */
+  /** Whether the member's group session is certainly still valid, so that nobody else can own its partitions. */
   mayRead(): boolean {
     return this.#assignments.membership.mayRead();
   }
@@ -198,9 +198,9 @@ export class TransactionalMember {
   }
 
   /**
-   * Writes the records and commits the offsets (which never expire) in one transaction. Resolves to
-   * the offset of each list's last record, or -1 if unknown. Resolves to undefined after a
-   * recoverable failure, and the caller must then call `rewind`. Rejects after a fatal one.
+   * Writes all records in `lists` and commits the input offsets, which never expire, in one
+   * transaction. Resolves to the offset of each list's last record (-1 if unknown). After a
+   * recoverable failure it resolves to undefined; call `rewind` then. A fatal one rejects.
    */
   async commit(
     lists: readonly (readonly PreparedRecord[])[],

@@ -32,7 +32,7 @@ export interface Outputs {
   readonly isDeadLetter: boolean;
 }
 
-/** An error may quote the whole record, and the dead letter must still fit into its topic. */
+/** A dead letter's error message is cut to this length, so that it does not make the record too large. */
 const ERROR_CHARACTERS_MAX = 1_000;
 
 export interface Transform {
@@ -79,8 +79,8 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
           ? { ...raw, key: key.deserialize(raw.key), value: value.deserialize(raw.value) }
           : (decoded(raw) as ConsumedRecord<Key, Value>);
     } catch (cause) {
-      // Here, `SchemaPending` means a bad schema, not a bad record. Awaiting `loading` throws its
-      // error.
+      // If the schema is unusable, the record is not at fault and must not be dead-lettered.
+      // Awaiting `loading` throws the schema's error instead.
       if (isSchemaPending(cause)) await cause.loading;
       const message = `the record cannot be deserialized: ${messageOf(cause)}`;
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);

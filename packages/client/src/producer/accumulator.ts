@@ -68,7 +68,7 @@ interface TopicState {
   readonly writers: (PartitionWriter | undefined)[];
 }
 
-/** `enqueue` rejects records when the buffer is exceeded by this factor. */
+/** `enqueue` throws BUFFER_FULL if the pending records would exceed this multiple of `bufferBytes`. */
 const OVERFULL_FACTOR = 2;
 
 export class Accumulator {
@@ -122,7 +122,7 @@ export class Accumulator {
     return this.#identity?.mayBeFenced === true;
   }
 
-  /** How long each partition with records, or topic that is being looked up, has waited for the cluster. */
+  /** For health checks: how long the pending records of each partition or topic have been waiting, and why. */
   waits(): { topic: string; partition?: number; forMs: number; message: string }[] {
     const nowMs = this.#ports.clock.monotonicMs();
     return [
@@ -159,7 +159,7 @@ export class Accumulator {
     await this.#drained.promise;
   }
 
-  /** Sends all records now, and resolves when they are settled. With `share`, it waits only for that producer's. */
+  /** Sends all records now, and waits for their outcomes. `share` limits the wait to one producer's records. */
   async flush(signal?: AbortSignal, share?: Share): Promise<void> {
     if (this.#closed || share?.isClosed === true) return;
     const all = this.#settledOf(share);
@@ -213,7 +213,7 @@ export class Accumulator {
     this.#deps.producers?.onRested(this);
   }
 
-  /** Like `close`, but only for the records of one of the producers that share this accumulator. */
+  /** Closes one of the producers that share this accumulator. Its records fail if still pending after `timeoutMs`. */
   async closeShare(share: Share, timeoutMs: number): Promise<void> {
     const isFlushed = timeoutMs > 0 && (await this.#isFlushedWithin(timeoutMs, share));
     share.close();
@@ -307,7 +307,7 @@ export class Accumulator {
     const deadlineMs = this.#ports.clock.monotonicMs() + this.#settings.deliveryTimeoutMs;
     this.#expireAt(deadlineMs);
     if (topic === undefined) {
-      // Meanwhile, get the producer id that the first batch needs.
+      // Request the producer id now, in parallel with the lookup of the topic.
       this.#identity?.get(undefined);
       this.#waiting.waitForTopic(record, handle, deadlineMs);
       return;
@@ -388,7 +388,7 @@ export class Accumulator {
     );
   }
 
-  /** While records wait for memory, open batches are sent without lingering. */
+  /** Sends open batches early if records are waiting for buffer space. Otherwise it may resolve `drained()`. */
   #onWaitingMoved(): void {
     const isShort = this.#waiting.isShortOfMemory;
     const writers = isShort && !this.#wasShort ? this.#active : this.#grown;
@@ -476,8 +476,8 @@ export class Accumulator {
     const state = this.#topics.get(topic.name);
     if (state?.view.topicId !== topic.topicId) return;
     this.#topics.delete(topic.name);
-    // Get a new producer id. Our sequence numbers for this topic restart at 0, but if the topic is
-    // restored, its logs still expect the old id's sequences to continue.
+    // We have just forgotten this deleted topic's sequence numbers. If it is restored, brokers
+    // expect them to continue. So switch to a new producer id, for which they start at 0.
     this.#identity?.renew();
     const message = `topic "${topic.name}" was deleted before the record was acknowledged, or this user has lost its rights on it`;
     this.#closeWriters(

@@ -7,7 +7,7 @@ const FREE_BYTES_MAX = 8 * 1024 * 1024;
 export class BufferPool {
   readonly #classes: readonly { readonly size: number; readonly free: Uint8Array[] }[];
 
-  /** `sizes` in ascending order. */
+  /** `sizes` lists the buffer sizes to keep in the pool, in ascending order. */
   constructor(sizes: readonly number[]) {
     this.#classes = sizes.map((size) => ({ size, free: [] }));
   }

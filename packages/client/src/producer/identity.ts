@@ -12,7 +12,7 @@ import { RelevoError, callError } from '../errors.ts';
 import type { Metadata } from '../metadata.ts';
 import type { SeenStarts } from '../seen-starts.ts';
 
-/** Short, because batches are waiting: if a broker hangs, the next one is asked. */
+/** How long to wait for a producer id before asking another broker. It is short, as no batch can be sent yet. */
 const ATTEMPT_MS = 1_000;
 
 export interface IdentityEvents {
@@ -33,7 +33,10 @@ export class IdentitySource {
   readonly #events: IdentityEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
-  /** The previous producer id. It is sent when requesting a new one, so a restored cluster can fence this producer. */
+  /**
+   * The previous producer id. It is sent with the request for a new one, so that a cluster that was
+   * restored from a backup can recognise this producer and fence it.
+   */
   #formerId: ProducerId | undefined;
   #issuer = '';
   #issuerDirectoryIds: readonly string[] = [];
@@ -52,7 +55,7 @@ export class IdentitySource {
     this.#events = events;
   }
 
-  /** Whether the cluster has refused the id, or may do so because another cluster has issued it. */
+  /** Whether the producer id was fenced, or may be because the cluster has since been replaced or restored. */
   get mayBeFenced(): boolean {
     if (this.#isFenced) return true;
     if (this.#issuer === '') return false;
@@ -65,7 +68,10 @@ export class IdentitySource {
     );
   }
 
-  /** Returns an id other than `spent`. Undefined while it is being requested; then `onReady` is called. */
+  /**
+   * Returns the producer id and epoch. If there is no id yet, or it is the unusable id `spent`,
+   * this requests a new one and returns undefined. `onReady` is called when it arrives.
+   */
   get(spent: ProducerId | undefined): ProducerIdentity | undefined {
     if (this.#issuer !== this.#metadata.view.clusterId) this.#current = undefined;
     if (this.#current !== undefined && this.#current.producerId !== spent) return this.#current;
@@ -73,7 +79,7 @@ export class IdentitySource {
     return undefined;
   }
 
-  /** A batch, or the request for an id, has failed. */
+  /** Call it with each produce error, to remember whether this producer was fenced. */
   noteFailure({ code }: RelevoError): void {
     this.#isFenced ||= code === 'PRODUCER_FENCED';
   }
@@ -119,8 +125,7 @@ export class IdentitySource {
     const { initProducerId } = ProduceService;
     const made = await this.#metadata.anyBroker.call(
       initProducerId,
-      // Send -1 explicitly: brokers of the first release would read a missing field as producer id
-      // 0.
+      // Send -1 explicitly, because old brokers read a missing field as producer id 0.
       initProducerIdRequest({
         producerId: -1,
         producerEpoch: -1,

@@ -1,10 +1,10 @@
 /**
- * Sends all open batches once the oldest has lingered long enough. Sending them together lets
- * brokers share replication messages and fsyncs among them.
+ * Sends all open batches once the oldest has reached its linger time. Sending them together lets
+ * brokers combine their replication messages and fsyncs.
  *
- * By default, lingering ends early when no batch is in flight. So a light load adds no delay, and a
- * heavy one makes larger batches. The send is deferred to the end of the event-loop turn, to
- * include records from callers who were awaiting the last acknowledgement.
+ * By default, batches are sent earlier if none is in flight. So a light load adds no delay, and a
+ * heavy one makes larger batches. They still wait for the end of the event-loop turn, so that code
+ * which awaited the previous send can add its next record.
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
@@ -44,7 +44,7 @@ export class Linger {
     else this.#timer ??= this.#wakeAfter(this.#lingerMs);
   }
 
-  /** Tracks a batch as in flight. Once no batch is in flight any more, the open ones stop lingering. */
+  /** Tracks a batch as in flight. When the last in-flight batch completes, the lingering batches are sent. */
   sealed(batch: ProducerBatch): void {
     const inFlight = this.#inFlight;
     if (inFlight === undefined) return;
@@ -54,7 +54,7 @@ export class Linger {
     });
   }
 
-  /** Stops the timer until the next batch. */
+  /** Stops the linger timer while the producer is idle. The next batch restarts it. */
   rest(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -88,8 +88,8 @@ export class Linger {
       this.#queue.shift();
       if (!next.writer.makeDue(next.batch) || isSending) continue;
       isSending = true;
-      // Lingering ends early when `#inFlight` is empty. Remove older batches from it, so that one
-      // stalled partition cannot make all others wait for the full linger time.
+      // The next batches are sent early once `#inFlight` is empty. Drop older batches from that
+      // set, or one stalled partition would make all others wait for the full linger time.
       this.#inFlight?.clear();
       this.#inFlight?.add(next.batch);
     }

@@ -1,6 +1,6 @@
 /**
- * Collects the records of one partition in batches, and sends these to its leader. `PartitionProducer`
- * decides what an answer means, and what is sent again; this class waits, sends and tells the user.
+ * Collects one partition's records in batches, sends them to its leader, and reports the results to
+ * the application. Sequence numbers and retry decisions are left to `PartitionProducer`.
  */
 import { assert } from '@relevo/base/assert';
 import { ERRORS, messageOf } from '@relevo/base/errors';
@@ -72,7 +72,7 @@ export interface WriterContext {
 type PendingBatch = Pending<ProducerBatch, ProduceResponse>;
 
 const CAPACITY_MIN = 1024;
-/** Room for the overhead of the last record, so that a full batch does not double its buffer. */
+/** Extra bytes in a batch's buffer, so that the last record's overhead does not force the buffer to double. */
 const CAPACITY_SLACK = 64;
 const GROWTH_FACTOR = 4;
 
@@ -88,7 +88,7 @@ const REMEDIES: Partial<Record<RelevoErrorCode, string>> = {
   STORAGE_ERROR: "check the broker's log and its disk",
 };
 
-/** Why a batch is late, as far as known, and what to do. */
+/** Builds a message for the user that says why a batch is still unacknowledged, and how to fix that. */
 function reasonOf(last: RelevoError | undefined): string {
   if (last === undefined)
     return 'the leader did not answer; check whether it is running or overloaded';
@@ -96,16 +96,16 @@ function reasonOf(last: RelevoError | undefined): string {
   return `last error: ${last.code}, ${last.message}; ${remedy}`;
 }
 
-/** One shared error: a new topic can have thousands of leaderless partitions, and each error records a stack. */
+/** Created only once: errors are costly, and a new topic can have thousands of partitions without a leader. */
 const NO_LEADER = new RelevoError('LEADER_NOT_AVAILABLE', 'the partition has no known leader');
 
-/** Buffer size for a batch of `bytes`. */
+/** Returns the size of the buffer to allocate for a batch that is expected to reach `bytes`. */
 export const batchCapacity = (bytes: number): number =>
   Math.max(CAPACITY_MIN, bytes + CAPACITY_SLACK);
 
 /**
- * The size limit of a batch that has to wait for earlier ones. It exceeds `batchBytes` only without
- * compression, because a compressed batch cannot be split if the broker finds it too large.
+ * How large a batch may grow while it waits for in-flight batches. With compression, the limit
+ * stays at `batchBytes`, because a compressed batch cannot be split if the broker rejects its size.
  */
 export const grownBatchBytes = ({
   batchBytes,
@@ -132,7 +132,7 @@ export class PartitionWriter implements ChannelUser {
   #writtenMs = -Infinity;
   #retryTimer: TimerHandle | undefined;
   #capacity = CAPACITY_MIN;
-  /** The leader has refused a batch for its size. */
+  /** Whether the leader has ever rejected one of this partition's batches with MESSAGE_TOO_LARGE. */
   #wasTooLarge = false;
   #closed = false;
 
@@ -297,7 +297,7 @@ export class PartitionWriter implements ChannelUser {
     this.retryNow();
   }
 
-  /** Retries at once, because the cause of an error may be gone. */
+  /** Skips the rest of the retry backoff. It is called when the partition's leader or ISR has changed. */
   retryNow(): void {
     this.#cancelRetry();
     this.drain();
@@ -412,7 +412,7 @@ export class PartitionWriter implements ChannelUser {
   ): Promise<void> {
     const indexes = indexesOf(errors);
     const handles = batch.remove(indexes);
-    // `onDelivery` may add records, so it must not run while the answer is being applied.
+    // Finish handling the response first, as the user's `onDelivery` may produce more records.
     await Promise.resolve();
     this.#failEach(handles, errors, isInDoubt);
     try {

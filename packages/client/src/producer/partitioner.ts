@@ -16,8 +16,8 @@ export interface PartitionChoice {
 const PROBES = 8;
 
 /**
- * The partition that the record or the user's partitioner names; undefined: the key decides. Throws if the topic has no
- * such partition.
+ * Returns the record's explicit partition, or the one that the user's partitioner picks, or
+ * undefined if neither gives one. Throws if the topic has no such partition.
  */
 export function namedPartition(
   { name, partitionCount }: TopicView,
@@ -86,7 +86,7 @@ export class StickyPartition {
     return this.#current;
   }
 
-  /** A batch of this partition was closed for new records. */
+  /** Counts a finished batch, and moves on to another partition once this one has had enough bytes or time. */
   sealed(partition: number, batchBytes: number): void {
     if (partition !== this.#current) return;
     this.#bytes += batchBytes;

@@ -70,8 +70,8 @@ export const roughSize = (record: PreparedRecord): number =>
 const EMPTY = new BatchBuilder();
 
 /**
- * Throws MESSAGE_TOO_LARGE if the record does not even fit into a batch of its own. If its topic is known, this also asks the
- * partitioner, and throws if the partition does not exist.
+ * Throws MESSAGE_TOO_LARGE if the record exceeds `maxRecordBytes`. If the topic's metadata (`view`)
+ * is known, it also runs the user's partitioner, and throws if the partition does not exist.
  */
 export function checkedRecord(
   record: PreparedRecord,
@@ -116,7 +116,7 @@ export class RecordPreparer<Key, Value> {
     this.#value = value ?? (plain as Serializer<Value, unknown>);
   }
 
-  /** Throws a RelevoError: SERIALIZATION_FAILED or INVALID_ARGUMENT. */
+  /** Validates and serializes a record. Throws INVALID_ARGUMENT or SERIALIZATION_FAILED. */
   prepare(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
     const record = isDefined(input) ? this.#defined(input, read) : this.#named(input);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
@@ -195,8 +195,8 @@ export function encodeRecord(
     const data = (record[name] ?? null) as never;
     const header = SCHEMA_ID_HEADERS[name];
     const plain = serializer === undefined || data === null ? null : field(serializer, data, name);
-    // Raw bytes that pass through unchanged keep their schema id header. For other data it is
-    // stale.
+    // Keep an existing schema id header only if the data is raw bytes that are sent unchanged. It
+    // would not describe data that is encoded anew.
     if (plain instanceof Uint8Array && plain === data) return plain;
     if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
     if (schema === undefined || (record[name] === null && isNullable)) return plain;
@@ -254,7 +254,7 @@ function isField(name: string): boolean {
   }
 }
 
-/** Runs for every record, so it allocates nothing if the record is valid. */
+/** Validates a record's field names, topic and partition. It runs for every record, so it avoids allocations. */
 function checkFields<Key, Value>(input: ProducerRecord<Key, Value>): void {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
     throw invalid('a record', 'an object with { topic, key, value }', input);

@@ -17,11 +17,11 @@ import { deferred, isDoneWithin } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import type { ProducerBatch } from './producer-batch.ts';
 
-/** After this time an answer is late, and the metadata is refreshed in case the leader changed, ms. */
+/** If a produce response takes this long, the metadata is refreshed, in case the leader has changed. */
 const LATE_MS = 1_000;
-/** Extra time, so that the broker's own timeout comes first: its error is more precise. */
+/** Added to the client's request timeout, so that the broker times out first and sends a more precise error. */
 const GRACE_MS = 1_000;
-/** With acks "none": how long `close` waits at least for the broker to receive the last requests. */
+/** With acks "none", `close` allows the broker at least this long to read the last produce requests. */
 const CLOSE_WAIT_MS = 500;
 
 export type BatchAttempt = Attempt<ProducerBatch, ProduceResponse>;
@@ -43,7 +43,7 @@ interface SentBatch {
 
 export interface ChannelOptions {
   readonly requestTimeoutMs: number;
-  /** False with acks "none": there are no answers. */
+  /** Whether the broker responds to produce requests. It does not with acks "none". */
   readonly answered: boolean;
   /** Called when the broker repeatedly cannot be reached or answers late: it may no longer be the leader. */
   readonly onTrouble: () => void;
@@ -65,7 +65,7 @@ export class ProduceChannel {
   /** When the broker's quota throttling ends, in monotonic ms. Request timeouts count only from then. */
   #throttledUntilMs = -Infinity;
   #closed = false;
-  /** With acks "none", set while the old stream is closing. A new stream must wait, or records could be reordered. */
+  /** With acks "none", set while the previous stream closes. Opening a new one earlier could reorder records. */
   #ending: Deferred<void> | undefined;
 
   constructor(
@@ -96,7 +96,7 @@ export class ProduceChannel {
     this.#wake();
   }
 
-  /** Only call this after `accepts` has returned true. */
+  /** Sends a produce request. Call it only after `accepts` has returned true. */
   send(
     user: ChannelUser,
     attempt: BatchAttempt,
@@ -229,7 +229,7 @@ export class ProduceChannel {
       const ageMs =
         this.#ports.clock.monotonicMs() - Math.max(oldest.sentMs, this.#throttledUntilMs);
       if (ageMs < limitMs) {
-        // A leader that is cut off still accepts requests, but cannot answer them.
+        // Refresh the metadata: a leader that has lost contact with the cluster just never answers.
         if (ageMs >= LATE_MS) this.#options.onTrouble();
         this.#watchdog = this.#watchFor(Math.min(LATE_MS, limitMs - ageMs));
         return;

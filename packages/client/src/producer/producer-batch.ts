@@ -40,7 +40,7 @@ export class ProducerBatch {
   /** The linger time is over: send it as soon as possible. */
   due = false;
   bytes: Uint8Array | undefined;
-  /** The part of `sizeInBytes` that belongs to removed records. */
+  /** The size of the records that were taken out because the broker rejected them. `sizeInBytes` still counts them. */
   removedBytes = 0;
   #numbers: BatchNumbers | undefined;
   #builder: BatchBuilder | undefined;
@@ -75,7 +75,7 @@ export class ProducerBatch {
     return this.#sizeInBytes;
   }
 
-  /** Whether the batch can be encoded: compression is not running. */
+  /** Whether the batch is ready to send, which it is not while it is being compressed or rebuilt. */
   get isPacked(): boolean {
     return !this.#packing;
   }
@@ -89,7 +89,7 @@ export class ProducerBatch {
     return this.#handles.some((handle) => handle?.share !== this.#handles[0]?.share);
   }
 
-  /** Rejects the sends of one producer. Its records stay in the batch, and their later outcome is ignored. */
+  /** Rejects the `send` promises of one of the producers that share this batch. Its records stay in the batch. */
   rejectSendsOf(share: Share, error: RelevoError): void {
     for (const handle of this.#handles) if (handle?.share === share) handle.reject(error);
   }
@@ -170,7 +170,7 @@ export class ProducerBatch {
     return this.#wasPacked ? undefined : this.#divide([this.#recordCount])?.[0];
   }
 
-  /** Splits the batch. `ends` has the exclusive end index of each part's records. Undefined if it is compressed. */
+  /** Splits the batch; `ends` of [3, 5] gives records 0-2 and 3-4. Returns undefined if it is compressed. */
   #divide(ends: readonly number[]): ProducerBatch[] | undefined {
     const { bytes } = this;
     assert(bytes !== undefined, 'only an encoded batch can be divided');
@@ -186,7 +186,7 @@ export class ProducerBatch {
         const handle = this.#handles[from + index];
         batch.tryAppend(key, value, headers, timestamp, handle, Infinity);
       }
-      // The sizes of the parts must add up to the size that was counted for this batch.
+      // The last part takes the remainder, so the parts free exactly what this batch had reserved.
       if (part === ends.length - 1) batch.#sizeInBytes = bytesLeft;
       bytesLeft -= batch.#sizeInBytes;
       batch.onSettled(() => {
@@ -196,7 +196,7 @@ export class ProducerBatch {
     });
   }
 
-  /** Takes records out and returns their handles. The batch cannot be sent until `rebuild` has finished. */
+  /** Removes records that the broker rejected, and returns their promises. Call `rebuild` before sending again. */
   remove(indexes: ReadonlySet<number>): (SendHandle | undefined)[] {
     const removed = [...indexes].map((index) => this.#handles[index]);
     this.#handles = this.#handles.filter((_, index) => !indexes.has(index));
@@ -241,7 +241,7 @@ export class ProducerBatch {
     else this.#settledListeners.push(listener);
   }
 
-  /** The tokens for the receipts. Undefined if they are not needed, or the offsets are not known. */
+  /** Builds each record's `Receipt.token`. Returns undefined if `receiptTokens` is off or the offsets are unknown. */
   tokens(topicId: string, answer: ProduceResponse, crc32c: Crc32c): string[] | undefined {
     if (!this.needsTokens || answer.baseOffset < 0) return undefined;
     const { topic, partition, bytes } = this;

@@ -22,7 +22,7 @@ export interface ProducerRecord<Key, Value> {
   readonly key?: Key;
   /** Default: null. In a compacted topic, null is a tombstone: it deletes the key. */
   readonly value?: Value | null;
-  /** In the list form, names can repeat. */
+  /** An object, or a list of `[name, value]` pairs, in which a name may occur more than once. */
   readonly headers?: RecordHeaders;
   /** Default: chosen by the key; without a key, partitions take turns. */
   readonly partition?: number;
@@ -41,7 +41,7 @@ export interface Receipt {
   readonly partition: number;
   /** It is -1 with acks "none", or if a retry was a duplicate whose offset the broker no longer knows. */
   readonly offset: number;
-  /** Leader epoch of the write. */
+  /** The epoch of the leader that wrote the record. */
   readonly leaderEpoch: number;
   /** Ms since 1970 UTC, as stored in the log. */
   readonly timestamp: number;
@@ -64,7 +64,7 @@ export type Delivery =
       readonly baseOffset: number;
       readonly leaderEpoch: number;
       readonly syncedOn: readonly number[];
-      /** One for each record; see `Receipt.token`. */
+      /** With the option `receiptTokens`, one token per record, for `admin.verifyReceipts`. */
       readonly tokens?: readonly string[];
       readonly error: undefined;
     }
@@ -170,9 +170,8 @@ export interface ProducerSettings {
   readonly maxInFlight: number;
   readonly receiptTokens: boolean;
   /**
-   * Whether to retry with compression when `topic` rejects a record as too large. Copies to and
-   * from a dead-letter topic need that: the original may have been within the limit only when
-   * compressed.
+   * Whether to retry with compression when `topic` rejects a record as too large. Dead letters need
+   * this, because the original record may have met the size limit only in compressed form.
    */
   readonly compressesOversized?: (topic: string) => boolean;
 }
@@ -180,7 +179,7 @@ export interface ProducerSettings {
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const ACKS = { all: -1, leader: 1, none: 0 } as const;
-/** Brokers remember the last five batches of a producer (invariant I2). */
+/** The most in-flight batches per partition. Brokers detect duplicates only among the last five (invariant I2). */
 const MAX_IN_FLIGHT = 5;
 
 const NAMES: NamesOf<ProducerOptions<never, never>> = {
@@ -207,11 +206,11 @@ const NAMES: NamesOf<ProducerOptions<never, never>> = {
 export const DEFAULT_SETTINGS: ProducerSettings = producerSettings({});
 const DEFAULT_VALUES: readonly unknown[] = Object.values(DEFAULT_SETTINGS);
 
-/** Whether a result of `producerSettings` has only defaults. */
+/** Whether all of these producer settings have their default values. */
 export const areDefaults = (settings: ProducerSettings): boolean =>
   Object.values(settings).every((value, index) => value === DEFAULT_VALUES[index]);
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates a producer's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function producerSettings<Key, Value>(
   options: ProducerOptions<Key, Value>,
 ): ProducerSettings {

@@ -1,11 +1,10 @@
 /**
- * Tracks a client's running transactions and its active ("awake") accumulators. It does not track
- * every producer, so that one which is dropped without `close` can be garbage-collected.
+ * Tracks a client's running transactions, and the record accumulators that are in use ("awake").
+ * Idle producers are not tracked, so they can be garbage-collected without `close`.
  *
- *   resting --a record--> awake --idle for IDLE_MS, or while IDLE_MAX others were used--> resting
- *
- * A resting accumulator keeps its producer id and sequences, but has no streams, timers or
- * listeners.
+ * An accumulator is put to "rest" when it has been idle for `IDLE_MS`, or when more than `IDLE_MAX`
+ * are idle. It then drops its streams, timers and listeners, but keeps its producer id and sequence
+ * numbers. The next record wakes it.
  */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '../client-ports.ts';
@@ -23,7 +22,7 @@ const IDLE_MS = 10_000;
 const IDLE_MAX = 100;
 
 export class Producers implements AccumulatorEvents {
-  /** The producers with a `transactionalId`. They renew it until they are closed or fenced. */
+  /** The producers with a `transactionalId`. Each keeps its id from expiring until it is closed or fenced. */
   readonly idHolders: Set<Transactions> = new Set();
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers'>;
   readonly #awake = new Set<Accumulator>();

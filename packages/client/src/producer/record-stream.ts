@@ -8,7 +8,7 @@ interface Sender<Key, Value> {
   drained(): Promise<void>;
 }
 
-/** `finish` comes when every record is acknowledged. The first failed record destroys the stream. */
+/** Creates a `Writable` that produces records. It finishes once all are acknowledged; a failure destroys it. */
 export function recordStream<Key, Value>(
   producer: Sender<Key, Value>,
   highWaterMark: number,

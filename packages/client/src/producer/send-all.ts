@@ -5,8 +5,8 @@ import type { SendHandle } from './producer-batch.ts';
 import type { Receipt } from './producer-options.ts';
 
 /**
- * Submits each record with a handle of its own, and resolves when all are written. Otherwise rejects, after every record has
- * an outcome. The records share one promise, because a promise for each would cost more than encoding them.
+ * Submits the records, and waits until each has succeeded or failed. Rejects if any has failed.
+ * They share one promise, because a promise per record would cost more than encoding the record.
  */
 export function allWritten<Prepared>(
   records: readonly Prepared[],
@@ -18,7 +18,7 @@ export function allWritten<Prepared>(
     if (left === 0) resolve([]);
     records.forEach((record, index) => {
       const settle = (outcome: Outcome): void => {
-        // Keep the first outcome. An aborted send is settled again when its batch completes.
+        // Ignore a second result: an aborted send gets another one when its batch completes.
         if (outcomes[index] !== undefined) return;
         outcomes[index] = outcome;
         if (--left > 0) return;
@@ -53,7 +53,7 @@ export function prepareAll<Input, Prepared>(
   records: readonly Input[],
   prepare: (record: Input) => Prepared,
 ): Prepared[] {
-  // Unlike `map`, this does not pass over holes.
+  // Unlike `map`, `Array.from` visits the holes of a sparse array, so they fail as invalid records.
   return Array.from(records, (record, index) => {
     try {
       return prepare(record);
@@ -65,7 +65,7 @@ export function prepareAll<Input, Prepared>(
   });
 }
 
-/** `Array.isArray` does not narrow read-only arrays. */
+/** Like `Array.isArray`, but also narrows the type of a read-only array. */
 export const isList = <Item extends object>(
   input: Item | readonly Item[],
 ): input is readonly Item[] => Array.isArray(input);

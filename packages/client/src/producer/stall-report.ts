@@ -10,7 +10,7 @@ import type { PartitionWriter } from './partition-writer.ts';
 const LOOK_MS = 1_000;
 /** How long records wait before it is worth a warning. */
 const WARN_AFTER_MS = 5_000;
-/** Brokers that have just come back need some seconds to elect leaders. */
+/** After a cluster outage, stalls are not logged for this long, because brokers first have to elect leaders. */
 const WARN_AFTER_OUTAGE_MS = 10_000;
 /** The minimum time between two warnings about stalled partitions. */
 const INTERVAL_MS = 30_000;
@@ -24,7 +24,7 @@ export class StallReport {
   #timer: TimerHandle | undefined;
   #quietUntilMs = -Infinity;
 
-  /** `active`: the writers with unsettled batches. */
+  /** `active` is the producer's live set of the partitions that have unacknowledged batches. */
   constructor(
     ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>,
     contact: StatusKeeper,
@@ -42,7 +42,8 @@ export class StallReport {
     const sinceMs = clock.monotonicMs();
     this.#timer = timers.after(LOOK_MS, () => {
       this.#timer = undefined;
-      // If this process was blocked, the brokers have had no chance to answer yet.
+      // If this timer is seconds late, our event loop was blocked, and responses may be waiting
+      // unread. Skip this check for stalled partitions.
       if (clock.monotonicMs() - sinceMs > WARN_AFTER_MS - LOOK_MS) this.watch();
       else this.#look();
     });
@@ -57,7 +58,7 @@ export class StallReport {
     this.#stalled.delete(writer);
   }
 
-  /** Stops the timer until the next batch. */
+  /** Stops checking for stalled partitions while the producer is idle. `watch` starts it again. */
   rest(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

@@ -14,7 +14,7 @@ import type { Share } from './share.ts';
 
 export interface WaitingRecord {
   readonly record: PreparedRecord;
-  /** Undefined for enqueued records. */
+  /** Settles the promise of `send`. It is undefined for records from `enqueue`, which have no promise. */
   readonly handle: SendHandle | undefined;
   readonly size: number;
   /** When the record's delivery timeout expires, in ms on the monotonic clock. */
@@ -23,7 +23,7 @@ export interface WaitingRecord {
 }
 
 export interface WaitingRoomEvents {
-  /** Rejects with a RelevoError if the topic does not exist. */
+  /** Gets a topic's metadata. Rejects with a RelevoError if the topic does not exist. */
   lookUp(topic: string): Promise<TopicView>;
   onFound(topic: string, view: TopicView): void;
   /** Whether there is memory for the record now. */
@@ -67,8 +67,8 @@ export class WaitingRoom {
   }
 
   /**
-   * Fills in the record's schema ids. Returns false if they are unknown, or earlier records of its
-   * topic still wait.
+   * Fills in the record's schema ids. Returns false if the record must wait, because the ids are
+   * not known yet or earlier records of its topic are still waiting.
    */
   tryComplete(record: PreparedRecord): boolean {
     if (this.#byTopic.size > 0 && this.#byTopic.has(record.topic)) return false;

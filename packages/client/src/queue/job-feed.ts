@@ -26,7 +26,7 @@ export class JobFeed {
   readonly #prefetch: Prefetch;
   readonly #turns: Turns;
   readonly #waiting = new Fifo<(job: StartedJob | undefined) => void>();
-  /** Jobs that were handed out and are still held. */
+  /** The jobs that the application has received, and whose locks this worker still holds. */
   readonly #started = new Set<HeldJob>();
   #session: WorkSession | undefined;
   #loops = 1;
@@ -91,14 +91,14 @@ export class JobFeed {
     });
   }
 
-  /** The job is acknowledged or lost, so another one may start. */
+  /** Frees a job's concurrency slot, after the job was acknowledged or has lost its lock. */
   ended(job: HeldJob): void {
     if (!this.#started.delete(job)) return;
     if (this.#started.size === 0) this.#onSettled?.();
     this.#handOut();
   }
 
-  /** Ends the loops, and gives back the jobs that are not started. Resolves when the started ones have ended. */
+  /** Stops handing out jobs, and returns prefetched ones to the queue. Resolves when the running ones have ended. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#session?.stop();

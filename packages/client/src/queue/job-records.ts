@@ -1,4 +1,4 @@
-/** Reads records from the log for `peek` and `redrive`. */
+/** Reads the records of queue jobs directly from their topics, for `admin.queues.peek` and `redrive`. */
 import type { TopicHistory } from '@relevo/domain/timeline';
 import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
 import { Consumer } from '../consumer/consumer.ts';
@@ -12,7 +12,7 @@ import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
 
 /** The default timeout, the same as for other admin calls. */
 export const TIMEOUT_MS = 30_000;
-/** Offsets that are further apart are fetched separately. */
+/** Jobs whose offsets are at most this far apart are read in one range, along with the records in between. */
 const GAP_MAX = 1_000;
 
 export type RawRecord = ConsumedRecord<DefaultData, DefaultData>;
@@ -64,7 +64,7 @@ export async function* readRange(
   }
 }
 
-/** Reads the records of jobs, which must be of one partition and in order. Jobs without a record are left out. */
+/** Adds its record to each job, or omits the job if there is none. Pass jobs of one partition, in offset order. */
 export async function withRecords(
   deps: RecordsDeps,
   jobs: readonly JobStatus[],

@@ -22,7 +22,7 @@ const CHECK_EVERY_MS = 2_000;
 const FAILURES_KEPT_MS = 60_000;
 
 export class JobWatch {
-  /** The job that each loop of the worker is busy with. */
+  /** The job that is being processed in each of the worker's concurrency slots. */
   readonly current: (HeldJob | undefined)[] = [];
   readonly slowRecords: SlowRecords;
   readonly #ports: WatchPorts;

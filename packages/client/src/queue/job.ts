@@ -20,7 +20,7 @@ import type { DecoderOf } from '../schemas/decoding.ts';
 export type JobData = Uint8Array | string | number | boolean | object | null;
 
 export interface ReleaseOptions {
-  /** The job comes again after this time, up to 30 days. Default: the back-off of the queue. */
+  /** How long until the job is delivered again, up to 30 days. Default: the queue's retry backoff. */
   readonly delayMs?: number;
   /** Why the attempt has failed. Its message is kept for the job's status and its dead letter. */
   readonly error?: unknown;
@@ -36,13 +36,13 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
   readonly attempt: number;
   /** Aborted when the lock is lost, or `timeoutMs` has passed. Stop working then: another worker may get the job. */
   readonly signal: AbortSignal;
-  /** The job is done. Others can read `result` with the job's receipt. */
+  /** Marks the job as done. `result` is stored, and can be read with `admin.queues.job`. */
   accept(result?: JobData): Promise<void>;
   /** The attempt has failed. The job comes again if it has attempts left. */
   release(options?: ReleaseOptions): Promise<void>;
   /** The job cannot be done. It goes to the dead-letter topic, if the queue has one. */
   reject(reason?: unknown): Promise<void>;
-  /** Starts the lock again (KIP-1222). `run` does this by itself. */
+  /** Renews this worker's lock on the job (KIP-1222). For handlers of `run`, that happens automatically. */
   renew(): Promise<void>;
   /** Stores a progress report for the job, and renews its lock. */
   progress(progress: JobData): Promise<void>;
@@ -51,7 +51,7 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
 export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
   readonly logger: Logger;
   readonly decoderOf: DecoderOf | undefined;
-  /** The worker does not hold the job any more. Can be called more than once. */
+  /** Called when the job is acknowledged or has lost its lock. It may be called more than once. */
   readonly onEnded: (job: HeldJob) => void;
 }
 
@@ -72,7 +72,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   /** The controller behind `signal`. It is created on first use, because it costs more than the rest of a job. */
   #controller: AbortController | undefined;
 
-  /** Throws what the serializers throw, and `SchemaPending`. */
+  /** Deserializes the job. Throws if that fails, or `SchemaPending` if its schema is still loading. */
   constructor(held: HeldJob, context: JobContext<Key, Value>) {
     const { record } = held;
     this.topic = held.topic;
@@ -153,13 +153,13 @@ export function acknowledgementError(
   return new RelevoError(code, text, { outcomeUnknown });
 }
 
-/** Cuts an error's message to the length that brokers keep. Going through UTF-8 replaces a split surrogate pair. */
+/** Cuts an error message to the length that brokers store. `Buffer` replaces a surrogate pair that was cut in two. */
 export const errorText = (error: unknown): string | undefined =>
   error === undefined
     ? undefined
     : Buffer.from(messageOf(error).slice(0, JOB_ERROR_LENGTH_MAX)).toString();
 
-/** A view, not a copy. */
+/** Wraps the bytes in a Buffer without copying them. */
 export const bufferOf = (bytes: Uint8Array | undefined): Buffer | undefined =>
   bytes === undefined ? undefined : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 

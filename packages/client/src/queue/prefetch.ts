@@ -4,17 +4,17 @@
 const AHEAD_MS = 80;
 /** The prefetch estimate is reset if the worker is busy for this long without finishing a job. */
 const SLOW_JOB_MS = 200;
-/** After this long without jobs, the measured job duration is discarded. It must exceed a slow round trip. */
+/** The average job duration is forgotten after this much idle time. It must be longer than a slow fetch of jobs. */
 const IDLE_MS = 2000;
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
-/** The weight of the latest job in the averages. */
+/** The weight of the latest job in the moving averages of job duration and size. */
 const WEIGHT = 1 / 8;
 
 export class Prefetch {
   readonly #max: number;
   #jobMs = 0;
   #jobBytes = 0;
-  /** The number of jobs measured. It caps the prefetch count, so a few fast jobs cannot cause a large prefetch. */
+  /** How many jobs the averages are based on. No more are prefetched, so that a few fast jobs do not mislead. */
   #finished = 0;
   /** If no job finishes by this time, the average job duration counts as outdated, and prefetching stops. */
   #staleMs = -Infinity;

@@ -19,13 +19,13 @@ const LEAVE_MS = 2_000;
 const FAILURES_PER_WARNING = 10;
 
 export interface MembershipEvents {
-  /** Called when the worker first joins the queue, and again if it joins a new cluster at the same addresses. */
+  /** Called when the worker first joins the queue, and again if it rejoins because the cluster was replaced. */
   onJoined(metadataIndex: number): void;
   onFailed(error: RelevoError): void;
 }
 
 export class QueueMembership {
-  /** Set from a failed attempt to join until the next answer. */
+  /** While attempts to join the queue keep failing: since when, and why. */
   joining: Wait | undefined;
   readonly #memberId: string;
   readonly #deps: LinkDeps;

@@ -48,14 +48,15 @@ export interface QueueOptions<Key, Value>
   readonly topics: readonly string[];
   /** True: a topic is served only while the topics before it have no jobs. Default: false, so they take turns. */
   readonly prioritized?: boolean;
-  /** How many jobs a loop may have open, 1 to 10,000. Default: 1. */
+  /** How many jobs a for-await loop may hold without acknowledging them, 1 to 10,000. Default: 1. */
   readonly concurrency?: number;
   /**
-   * The limit of jobs that are fetched ahead, 0 to 10,000. The worker only fetches what it expects to start within 80 ms. If
-   * it is killed, these jobs lose an attempt too, so nothing is fetched ahead if the queue allows only one. Default: 500.
+   * The most jobs to prefetch, 0 to 10,000. The worker takes only what it expects to start within
+   * 80 ms. If it is killed, each prefetched job uses up an attempt. So prefetching is off if the
+   * queue allows only one attempt per job. Default: 500.
    */
   readonly prefetch?: number;
-  /** Aborting it closes the worker. Its loop or `run` then fails with ABORTED. */
+  /** Aborting this signal closes the worker. Its for-await loop or `run` then fails with ABORTED. */
   readonly signal?: AbortSignal;
 }
 
@@ -113,7 +114,7 @@ const NAMES: NamesOf<QueueOptions<never, never>> = {
 const CALLBACK_NAMES: NamesOf<QueueRunOptions<never, never>> = { onAccepted: true, onError: true };
 const LOCK_MAX_MS = 12 * 3_600_000;
 
-/** Throws INVALID_ARGUMENT. */
+/** Validates a queue worker's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): WorkerSettings {
   checkNames('queue', options, NAMES);
   checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);

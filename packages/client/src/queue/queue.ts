@@ -99,8 +99,9 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /**
-   * Returns jobs until the worker is closed. Accept, release or reject each one: the loop waits while `concurrency` jobs
-   * are open. Locks are not renewed automatically. Leaving the loop closes the worker, and releases its open jobs at once.
+   * Returns jobs until the worker is closed. Accept, release or reject each one, because at most
+   * `concurrency` jobs can be unacknowledged. Locks are not renewed automatically. Leaving the loop
+   * closes the worker, and releases its unacknowledged jobs at once.
    */
   async *[Symbol.asyncIterator](): AsyncGenerator<Job<Key, Value>, void, undefined> {
     this.#begin();
@@ -166,14 +167,14 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /**
-   * Joins the queue, before or after `run` is called, and takes no job by itself. The queue delivers all jobs that are sent
-   * after this has resolved. Rejects like `run`, and with CLOSED if the worker is closed first.
+   * Joins the queue without taking jobs; call it before or after `run`. No job that is sent after
+   * it resolves is missed. Rejects if the worker cannot join, or with CLOSED if it is closed first.
    */
   start(): Promise<void> {
     return (this.#starting ??= this.#start());
   }
 
-  /** For `Relevo.health`. */
+  /** Returns the worker's state and problems, for `Relevo.health`. */
   static activityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
     const { metadata, ports } = queue.#deps;
     const { running, troubles } = queue.#watch.state();
@@ -277,7 +278,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     void this.close();
   }
 
-  /** Deserializes a job. Returns undefined if it is given back or rejected, or a promise while its schema loads. */
+  /** Deserializes a job. Returns a promise while its schema loads, or undefined if the job must be skipped. */
   #jobOf({ held, bytes }: StartedJob): DeliveredJob<Key, Value> | Promise<void> | undefined {
     if (this.#isClosing || held.ended !== undefined) {
       held.origin.acknowledge(held, GIVE_BACK);
@@ -331,7 +332,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       held.renewal = 'automatic';
       this.#watch.current[loop] = held;
       try {
-        // Pass the job as the context too: its `signal` getter creates the signal only on use.
+        // Pass the job also as the handler's `{ signal, attempt }` argument. Its `signal` is a
+        // getter, so no AbortController is created unless the handler uses it.
         await handler(job, job);
         this.#watch.succeeded();
         // Skip the accept if the handler has acknowledged the job itself. If the lock was lost

@@ -19,13 +19,13 @@ export interface DescribedQueue {
 export interface DescribedWorker {
   readonly memberId: string;
   readonly clientId: string;
-  /** The address that it connects from. */
+  /** The address that the worker connects from. */
   readonly host: string;
   readonly topics: readonly string[];
 }
 
 export interface DescribedQueuePartition extends TopicPartition {
-  /** The first job that is not finished. */
+  /** The offset of the first unfinished job. */
   readonly startOffset: number;
   /** Unfinished jobs, including held and delayed ones. Undefined: the leader did not answer. */
   readonly lag: number | undefined;
@@ -37,7 +37,7 @@ export interface DescribedQueuePartition extends TopicPartition {
 export interface DescribedQueueSetting {
   readonly name: string;
   readonly value: string;
-  /** The value is not set on this queue. */
+  /** True if the setting is not set on this queue, so that its default applies. */
   readonly isDefault: boolean;
 }
 
@@ -49,7 +49,7 @@ export interface QueueChange extends AdminCallOptions {
   readonly unset?: readonly string[];
 }
 
-/** Where a job is in the log. The result of `producer.send` is one. */
+/** Identifies a job by topic, partition and offset. You can pass the result of `producer.send`. */
 export interface JobReceipt extends TopicPartition {
   readonly offset: number;
 }
@@ -84,7 +84,7 @@ export interface JobWait extends AdminCallOptions {
 export interface QueuePeek extends AdminCallOptions {
   /** Default: all topics of the queue. */
   readonly topic?: string;
-  /** 1 to 1,000. Default: 10. */
+  /** The most jobs to return, 1 to 1,000. Default: 10. */
   readonly limit?: number;
 }
 
@@ -98,14 +98,14 @@ export interface QueueRedrive extends AdminCallOptions {
   readonly to?: readonly string[];
   /** The most jobs to send back. Default: all. */
   readonly limit?: number;
-  /** Only counts the jobs. Default: false. */
+  /** Whether to only count the dead letters, without resending them. Default: false. */
   readonly dryRun?: boolean;
 }
 
 export interface RedrivenJobs {
   readonly deadLetterTopic: string;
   readonly redriven: number;
-  /** Records that are not dead letters of this queue. */
+  /** How many records in the dead-letter topic were skipped, because they did not come from this queue. */
   readonly skipped: number;
   /** How many dead letters were resent to each topic. */
   readonly topics?: readonly { readonly topic: string; readonly count: number }[];

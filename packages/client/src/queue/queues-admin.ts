@@ -1,4 +1,4 @@
-/** `admin.queues`: calls for operators of queues, and for producers who follow their jobs. Any broker answers. */
+/** `admin.queues`: manages queues, and looks up the status of their jobs. */
 import { RpcError } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
@@ -62,7 +62,7 @@ export class QueuesAdmin {
     return this.#groups.list([], options);
   }
 
-  /** Rejects with GROUP_ID_NOT_FOUND. */
+  /** Returns a queue's workers, partitions and settings. Rejects with GROUP_ID_NOT_FOUND for an unknown queue. */
   async describe(group: string, options: AdminCallOptions = {}): Promise<DescribedQueue> {
     checkCall('call of queues.describe', options);
     const what = `describing queue "${checkGroup(group)}"`;
@@ -98,7 +98,7 @@ export class QueuesAdmin {
     await this.alter({ ...options, group, set: { [PAUSED]: true } });
   }
 
-  /** Rejects with GROUP_ID_NOT_FOUND. */
+  /** Lets a paused queue deliver jobs again. Rejects with GROUP_ID_NOT_FOUND for an unknown queue. */
   async resume(group: string, options: AdminCallOptions = {}): Promise<void> {
     await this.describe(group, options);
     await this.alter({ ...options, group, unset: [PAUSED] });
@@ -119,7 +119,7 @@ export class QueuesAdmin {
     await this.#groups.delete(checkGroup(group), options);
   }
 
-  /** State, progress and result of the job with this receipt. */
+  /** Returns a job's state, progress and result. `receipt` is what `producer.send` returned for the job. */
   async job(
     group: string,
     receipt: JobReceipt,

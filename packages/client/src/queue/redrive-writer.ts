@@ -21,7 +21,7 @@ import type { TransactionRequest } from '../transactions/transactor.ts';
 import { TIMEOUT_MS } from './job-records.ts';
 import type { JobReceipt } from './queues-admin-types.ts';
 
-/** A redrive that is killed holds back read_committed readers for this long, unless another one starts. */
+/** If a process dies while resending dead letters, its open transaction blocks consumers for up to this long. */
 const TRANSACTION_TIMEOUT_MS = 30_000;
 const NO_MEMBER = { memberId: '', memberEpoch: -1 };
 
@@ -70,7 +70,7 @@ export class RedriveWriter {
     return this.#transact({ work: () => undefined });
   }
 
-  /** `requireStable`: waits for the end of an open transaction. */
+  /** Fetches the committed offsets in the dead-letter topic. With `requireStable`, it waits for open transactions. */
   async positions(requireStable: boolean): Promise<readonly Position[]> {
     const group = this.#group;
     const signal = this.#signal;

@@ -1,7 +1,6 @@
 /**
- * Writes dead letters back to the partitions that they came from.
- *
- * A redrive stops at the end that the topic had when it began, so jobs that fail again wait for the next one.
+ * Writes dead letters back to the partitions that they came from (a "redrive"). It reads only those
+ * that existed when it began, so a job that fails again is not resent in an endless loop.
  */
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
@@ -13,7 +12,7 @@ import type { RedrivenJobs } from './queues-admin-types.ts';
 import { RedriveWriter } from './redrive-writer.ts';
 import type { NewJob } from './redrive-writer.ts';
 
-/** A transaction ends after this many jobs or bytes. */
+/** The most dead letters that are resent in one transaction. */
 const STEP_JOBS = 500;
 const STEP_BYTES = 4 * 1024 * 1024;
 
@@ -30,7 +29,7 @@ export interface RedriveTask {
 interface Step {
   readonly jobs: readonly NewJob[];
   readonly skipped: number;
-  /** The offset to commit in the dead-letter topic. It never passes a record that we were not allowed to resend. */
+  /** The offset to commit in the dead-letter topic. It stops at the first job whose target topic is not allowed. */
   readonly offset: number;
   /** The offsets of resent dead letters above the committed `offset`. They are stored to avoid resending them. */
   readonly later: readonly number[];

@@ -1,4 +1,4 @@
-/** Asks one broker what its replicas have for some receipts. */
+/** Asks one broker whether its replicas contain the records that some produce receipts refer to. */
 import { messageOf } from '@relevo/base/errors';
 import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
@@ -18,7 +18,7 @@ export interface Asking {
   readonly signal: AbortSignal | undefined;
 }
 
-/** One finding for each token. Once the broker fails, the remaining ones are `unavailable`. */
+/** Asks a broker about each receipt token. If a request fails, the remaining tokens are reported as `unavailable`. */
 export async function askReplica(
   asking: Asking,
   { id, address }: { readonly id: number; readonly address: string },
@@ -51,7 +51,7 @@ export async function askReplica(
   }
 }
 
-/** Retries while the broker is busy with other receipts. */
+/** Sends one VerifyReceipts request, and retries it while the broker answers THROTTLED. */
 async function call(
   { ports, connections, timeoutMs, signal }: Asking,
   address: string,

@@ -1,9 +1,10 @@
 /**
- * Verifies receipts issued before a topic was mirrored, failed over or restored. Topic ids and
- * leader epochs differ between clusters, so replicas compare only the offset and checksums.
+ * Verifies produce receipts from before a topic was mirrored, failed over or restored. Topic ids
+ * and leader epochs differ between clusters, so replicas compare only the offset and checksums.
  *
- * A failover or restore can lose the end of a log and reuse those offsets. An equal record there
- * may have been produced later, so the receipt is confirmed only if its whole batch is identical.
+ * A failover or restore can lose the last records of a log, and new records then get their offsets.
+ * One of those could have the same content as the lost one. So at such an offset, the receipt is
+ * confirmed only if the whole batch is identical.
  */
 import { checkPosition, firstTimeline } from '@relevo/domain/timeline';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
@@ -30,9 +31,8 @@ export function judgeMoved(
   const history = { topicId, timeline: timeline ?? firstTimeline(topicId) };
   const checked = checkPosition(history, { id, partition, offset: offset + 1 });
   if (has('identical') || local.verdict === 'unknown') return local;
-  // The receipt's topic id is unknown here. That proves it to be for another topic only if this one
-  // was never failed over or restored, as a topic does not remember its ids in all earlier
-  // clusters.
+  // The receipt has an unknown topic id. Treat it as another topic's only if this topic was never
+  // failed over or restored. Otherwise it may be a former id that this topic no longer remembers.
   if (checked.kind === 'unrelated' && history.timeline.ancestors.length === 0) return undefined;
   if (isMirrored && local.verdict === 'lost' && !has('different'))
     return {

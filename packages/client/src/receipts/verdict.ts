@@ -28,11 +28,11 @@ export type ReceiptVerdict =
 export interface ReplicaCopy {
   readonly broker: number;
   /**
-   * - `identical`: the record, in the batch that the producer sent.
+   * - `identical`: the replica has the record, in the batch that the producer sent.
    * - `equal`: the same key, value and headers, in a changed batch. Compaction rewrites batches.
    * - `compacted`: compaction has removed the offset.
    * - `deleted`, `missing`: the durable log starts after the offset, or ends before it.
-   * - `different`: another record.
+   * - `different`: another record is at the offset.
    * - `damaged`: the log is damaged.
    * - `unavailable`: the broker did not answer, is too old, or cannot read the log now.
    */
@@ -51,7 +51,7 @@ export interface ReplicaCopy {
 
 export interface ReceiptCheck {
   readonly token: string;
-  /** Where the token says that the record is. Undefined if it is invalid. */
+  /** The record's location according to the receipt token; undefined if the token is invalid. */
   readonly record:
     | { readonly topic: string; readonly partition: number; readonly offset: number }
     | undefined;

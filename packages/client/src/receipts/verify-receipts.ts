@@ -16,7 +16,7 @@ import { copiesOf, judge } from './verdict.ts';
 import type { Judgement, ReceiptCheck } from './verdict.ts';
 import { judgeMoved, localClaim } from './moved-receipts.ts';
 
-/** Receipts handled at a time. A metadata request has room for all their topics. */
+/** The most receipts to verify at a time, so that their topics always fit into one metadata request. */
 const RECEIPTS_PER_ROUND = 10_000;
 /** The timeout of one metadata request. It is longer than a broker waits for the controller. */
 const ATTEMPT_MS = 3_000;
@@ -168,7 +168,7 @@ class Places {
     return this.#partitions.get(`${topic}:${topicId}:${partition}`);
   }
 
-  /** Whether the receipt can be from this cluster: its partition exists, and has reached its leader epoch. */
+  /** Whether this cluster can have issued the receipt: it has the partition, at the receipt's leader epoch or later. */
   isLocal(claim: ReceiptClaim): boolean {
     return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
   }
@@ -177,7 +177,7 @@ class Places {
     return this.#isCurrent && this.#topicIds.has(claim.topic) && !this.isLocal(claim);
   }
 
-  /** Empty if it is not known. */
+  /** Returns a broker's address, or an empty string if it is unknown. */
   addressOf(broker: number): string {
     return this.#metadata.brokers.find(({ id }) => id === broker)?.address ?? '';
   }

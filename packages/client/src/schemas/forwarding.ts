@@ -10,7 +10,7 @@ import { warnerOf } from './warnings.ts';
 
 /** A consumed key and value, each before and after its schema's transforms (such as zod's `.transform()`) ran. */
 export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } & {
-  /** Whether the value to produce comes from user code, rather than being the consumed value passed through. */
+  /** True if the application's code has returned the value to produce; false if the consumed value is just copied. */
   readonly isRemade?: boolean;
   /** Whether user code sets the output field at `path` to the same value whatever the input record is. */
   readonly isConstant?: (value: unknown, path: readonly (string | number)[]) => boolean;
@@ -40,7 +40,10 @@ function partReading(
   return noteReading(output, JSON.parse(Buffer.from(json).toString()));
 }
 
-/** Returns the key or value to encode, undoing schema transforms applied on reading. Throws a `PayloadError`. */
+/**
+ * Returns the key or value to encode. If it was consumed through a schema transform (cents to
+ * euros, say), this reverses the transform. Throws a `PayloadError`.
+ */
 export function inputFor(
   part: TopicPart,
   data: unknown,
@@ -54,7 +57,8 @@ export function inputFor(
   if (name === 'value' && takes !== undefined)
     return takes === 'input' ? data : schema.inputOf(data, { kind: takes, source });
   if (reading === undefined) return data;
-  // Always undo a key's transforms. Stream keys are re-parsed from text, so `Object.is` is no test.
+  // Always reverse a key's transform. Streams rebuild keys from text, so we cannot tell by identity
+  // whether this is still the consumed key.
   if (name === 'key') return schema.inputOf(data, { kind: 'read', source });
   const isConstant = (path: readonly (string | number)[]): boolean =>
     read?.isConstant?.(data, path) === true;
@@ -71,19 +75,19 @@ export function inputFor(
   return input;
 }
 
-/** The warning for a produced primitive that equals the consumed value, so its schema transform is not reapplied. */
+/** The warning for a produced number or string that equals the consumed one, and is thus assumed to be a copy. */
 const BARE_COPY =
   "equals the value that was read, so it counts as a copy, and is not converted again; if it is a new value, define the topic with { takes: 'input' }, and otherwise with { takes: 'output' }";
 
 /**
- * The value schemas for which user code was found to produce a consumed primitive unchanged. This
- * caches the finding, because checking it means running the user's code a second time.
+ * The value schemas for which user code is known to copy a consumed primitive to its output, rather
+ * than return an equal constant. It is cached, because finding out runs that code a second time.
  */
 const takesBareCopies = new WeakSet<TopicPart>();
 
 const warned = new WeakSet<TopicPart>();
 
-/** Warns if a schema transform will change a produced value that may already have been transformed when consumed. */
+/** Warns if a schema transform (cents to euros, say) may be applied twice, because a consumed value is produced. */
 export function warnOfConversion(
   { name, takes }: Topic,
   part: TopicPart,

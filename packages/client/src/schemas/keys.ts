@@ -17,7 +17,7 @@ import type { Topic } from './topic.ts';
 
 export interface Keyed {
   key: FieldInput;
-  /** An alternative encoding, in which equal keys get equal bytes. It replaces `key` if the topic requires that. */
+  /** The key, encoded with its properties in a fixed order. It replaces `key` if the topic uses canonical keys. */
   canonicalKey?: Payload | undefined;
 }
 
@@ -49,9 +49,9 @@ export async function firstKeyMetadata(
   if (keyForm !== undefined) return keyForm === 'canonical' ? CANONICAL_KEYS : '';
   const deleted = await unlessMissing(schemas.get({ ...query, deleted: true }));
   if (deleted !== undefined) return deleted.metadata;
-  // If the schema id is in a header, new keys can have the same bytes as keys written before the
-  // topic had a schema. Canonical encoding could move them to other partitions, so it needs an
-  // empty topic.
+  // With the schema id in a header, keys keep the bytes that they had before the topic got a
+  // schema. Reordering their properties would change their partitions, so do it only for an empty
+  // topic.
   return schemaIdIn === 'payload' || (await isEmpty()) ? CANONICAL_KEYS : '';
 }
 
@@ -60,7 +60,7 @@ export function canonicalKeyOf(schema: AnySchema, key: never): Payload | undefin
   return schema.encode(schema.hasMaps ? withSortedMaps(key) : key);
 }
 
-/** Returns a function that switches a record's key to canonical encoding, if the registered schema asks for it. */
+/** Returns a function that puts a key's properties in canonical order, if the registered key schema asks for that. */
 export function keyFormOf(
   { schemaIdIn, keyForm }: Topic,
   registered: SchemaSource & { readonly type: string; readonly metadata: string },
@@ -83,7 +83,7 @@ export function keyFormOf(
   };
 }
 
-/** Encodes the key canonically, as for a new topic. It is for the streams test driver, which has no registry. */
+/** Encodes the key as a new topic would, with properties in a fixed order. For tests without a schema registry. */
 export function withNewTopicKey<Encoded extends Keyed & { readonly definition: Topic }>(
   record: Encoded,
 ): Encoded {

@@ -22,7 +22,7 @@ export interface RegistryDeps {
   readonly metadata: Metadata;
 }
 
-/** The timeout of one registry call. After it, the caller asks again if it still needs the answer. */
+/** The timeout of one request to the schema registry. */
 const ATTEMPT = { timeoutMs: 20_000 };
 const WRITERS_MAX = 1_000;
 /** How long an unknown schema id is cached as missing. It is short, because the schema may be imported later. */
@@ -33,7 +33,7 @@ const AS_SENT =
 /** Thrown if a record's schema is still loading or unusable. The record may be valid, so it must not be skipped. */
 export class SchemaPending extends Error {
   override readonly name = 'SchemaPending';
-  /** Decode the record again when this resolves. It rejects if waiting cannot help, for example without the right to read. */
+  /** Resolves when decoding can be retried. Rejects on a permanent error, such as a denied read of the schema. */
   readonly loading: Promise<void>;
 
   constructor(loading: Promise<void>) {
@@ -119,7 +119,7 @@ export class Registry {
   /** Returns the schema with this id, or undefined if there is none. Throws `SchemaPending` while it is loading. */
   writer(id: SchemaId, topic: string, preferredSubject: string): RegisteredSchema | undefined {
     if (typeof id === 'number' && id <= 0) return undefined;
-    // The topic and the subject select the registry context, and each context has its own ids.
+    // Ids are unique only within a registry context (a namespace), which topic and subject select.
     const key = `${id} ${topic} ${preferredSubject}`;
     const known = this.#current().writers.get(key);
     if (typeof known === 'object') return known;
@@ -152,7 +152,7 @@ export class Registry {
     }
   }
 
-  /** Returns a function that registers or looks up a schema, its references first. Each reference is sent once. */
+  /** Returns a function that registers or looks up a schema, after doing so once for each schema that it references. */
   #finder(
     method: 'register' | 'lookUp',
     type: SchemaType,
@@ -202,7 +202,7 @@ class Cache {
   readonly clusterId: string;
   readonly ids = new WeakMap<TopicPart, Uint8Array>();
   readonly keyForms = new WeakMap<Topic, (record: Keyed) => void>();
-  /** The loaded writer schemas. For an unknown id, the value is when to ask again, in monotonic ms. */
+  /** Caches the schemas of consumed records. If an id was not found, its entry is the monotonic time to ask again. */
   readonly writers = new Map<string, RegisteredSchema | number>();
 
   constructor(clusterId: string) {

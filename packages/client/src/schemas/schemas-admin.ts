@@ -46,7 +46,10 @@ const methods = wire.SchemasService;
 const LATEST = -1;
 const INT32_MAX = 2 ** 31 - 1;
 
-/** Calls reject with RESOURCE_NOT_FOUND for an unknown subject, version or id, and with SUBJECT_AUTHORIZATION_FAILED. */
+/**
+ * Manages schemas. Calls reject with RESOURCE_NOT_FOUND for an unknown subject, version or id, and
+ * with SUBJECT_AUTHORIZATION_FAILED if the user lacks a right.
+ */
 export class SchemasAdmin {
   readonly #calls: AdminCalls;
 
@@ -61,7 +64,7 @@ export class SchemasAdmin {
     return (await this.#read(methods.listSubjects, request, 'listing subjects', query)).subjects;
   }
 
-  /** A schema with all that it refers to. For a subject, the default is its latest version. */
+  /** Returns a schema, along with the schemas that it references. For a subject, the default is the latest version. */
   async get(query: SchemaQuery): Promise<RegisteredSchema> {
     const request = checked('get', query, wire.getSchemaRequest);
     const { subject, guid, id } = request;
@@ -71,10 +74,10 @@ export class SchemasAdmin {
   }
 
   /**
-   * Returns the version that has this schema, and adds one if there is none. Rejects with
-   * INVALID_SCHEMA or INCOMPATIBLE_SCHEMA. A generated JSON Schema (from zod, say) that differs
-   * only cosmetically from a version reuses it, unless that is the latest and a new one can be
-   * added.
+   * Adds the schema to a subject unless it is there, and returns its version. Rejects with
+   * INVALID_SCHEMA or INCOMPATIBLE_SCHEMA. A generated JSON Schema (from zod, say) also matches a
+   * version that differs only cosmetically, as in descriptions. If that match is the latest
+   * version, the new text is still added where possible.
    */
   async register(schema: NewSchema): Promise<SubjectVersion> {
     const request = checkedSchema('register', schema);
@@ -87,22 +90,21 @@ export class SchemasAdmin {
     if (known === undefined) return add();
     if (!known.isRenewable) return known.version;
     return add().catch((error: unknown) => {
-      // If the new text cannot be registered (a read-only subject, say), use the equivalent
-      // version.
+      // If adding fails, as in a read-only subject, use the existing version with the same meaning.
       if (error instanceof RelevoError && !schema.signal?.aborted) return known.version;
       throw error;
     });
   }
 
   /**
-   * Like `register`, but rejects with RESOURCE_NOT_FOUND instead of adding a version. The schema of a definition
-   * in zod, Valibot or ArkType is also found if it was registered with other descriptions or another version of the library.
+   * Finds the subject's version that has this schema, or rejects with RESOURCE_NOT_FOUND. A schema
+   * generated from zod, Valibot or ArkType matches even if descriptions or library versions differ.
    */
   async lookUp(schema: NewSchema): Promise<SubjectVersion> {
     return (await this.#find(checkedSchema('lookUp', schema), schema)).version;
   }
 
-  /** Compares a schema with the versions that `register` would compare it with, or with `version`. */
+  /** Checks a schema's compatibility as `register` would, or only against `version`. It registers nothing. */
   async check(schema: NewSchema): Promise<SchemaCheck> {
     const request = checkedSchema('check', schema);
     const what = `checking a schema against subject "${schema.subject}"`;
@@ -131,7 +133,7 @@ export class SchemasAdmin {
     return this.#read(methods.getSubjectSettings, request, 'reading subject settings', options);
   }
 
-  /** Returns the full name of a subject in the context of `topic`, which need not exist yet. */
+  /** Prefixes a subject with the registry context of `topic`, as in `:.prod:orders-value`. The topic need not exist. */
   async qualify(subject: string, topic: string, options: AdminCallOptions = {}): Promise<string> {
     const query = { ...options, topic };
     return qualified((await this.settings(subject, query)).context, subject);
@@ -151,7 +153,10 @@ export class SchemasAdmin {
     return this.#read(methods.listViolations, { topic }, what, options);
   }
 
-  /** Finds the version with this schema. `isRenewable` is true if that is the latest and differs only cosmetically. */
+  /**
+   * Finds the subject's version that has this schema. `isRenewable` means that the match is the
+   * latest version, and differs only cosmetically, as in its descriptions.
+   */
   async #find(
     request: wire.NewSchema,
     call: AdminCallOptions,
@@ -184,7 +189,7 @@ export const unlessMissing = <Found>(call: Promise<Found>): Promise<Found | unde
     throw error;
   });
 
-/** Whether this JSON Schema was generated (from zod, say), and has no id, version, metadata, rules or references. */
+/** Whether this is a JSON Schema generated from a library such as zod, with no id, references or other extras. */
 const isDefinition = (schema: wire.NewSchema): boolean =>
   schema.type === 'JSON' &&
   isDerived(schema.text) &&

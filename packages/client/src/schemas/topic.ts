@@ -1,4 +1,4 @@
-/** `defineTopic`. A definition is plain data without state, so any number of clients can share it. */
+/** `defineTopic`, which gives a topic its schemas. Its result has no state, so several clients can share it. */
 import { messageOf } from '@relevo/base/errors';
 import type { RecordPart } from '@relevo/schema/framing';
 import { standardSchema } from '@relevo/schema/json/standard';
@@ -11,7 +11,10 @@ import { string } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import { warnerOf } from './warnings.ts';
 
-/** A Standard Schema that gives JSON Schema, such as zod's; the result of `avro`, `protobuf` or `jsonSchema`; or a serializer. */
+/**
+ * The format of keys or values: a Standard Schema that can export JSON Schema (such as zod's), the
+ * result of `avro`, `protobuf` or `jsonSchema`, or a serializer.
+ */
 export type DataFormat =
   | Parameters<typeof standardSchema>[0]
   | TypedSchema<never, unknown>
@@ -33,18 +36,22 @@ export interface TopicOptions<
   readonly keySubject?: string;
   /** Default: `TOPIC-value`. */
   readonly valueSubject?: string;
-  /** With false, sends fail with RESOURCE_NOT_FOUND unless the subject has the schema. Default: true. */
+  /**
+   * Whether to register the schemas automatically. With false, sends fail with RESOURCE_NOT_FOUND
+   * unless they are already registered. Default: true.
+   */
   readonly register?: boolean;
-  /** Where written records name their schema. Readers accept both. Default: payload. */
+  /** Whether the schema id is written before the payload or in a header. Consumers accept both. Default: payload. */
   readonly schemaIdIn?: 'payload' | 'header';
   /**
-   * Whether sent values are the `input` or the `output` of the schema's transforms (such as zod's).
-   * Default: input, but a field is refused if it is unclear whether it was already transformed.
+   * If the schema has transforms (cents to euros, say), whether you send their `input` (cents) or
+   * `output` (euros). Default: input, but a field is refused if it may already be transformed.
    */
   readonly takes?: Takes;
   /**
-   * `canonical` gives equal keys equal bytes. It applies only when the first key schema is
-   * registered. Default: canonical, unless that could move existing keys to other partitions.
+   * With `canonical`, the keys `{ a, b }` and `{ b, a }` get the same bytes and partition. The
+   * choice is fixed when the topic's first key schema is registered. Default: canonical, unless
+   * that could move existing keys to other partitions.
    */
   readonly keyForm?: 'canonical' | 'as-sent';
 }
@@ -99,9 +106,9 @@ export type TopicRecords<To extends readonly Topic[]> = readonly [
 ];
 
 /**
- * The parameter type of the last overload of `send`. If no overload matches, TypeScript shows only
- * the last one's error, and this type makes that error point at the record's wrong field. It falls
- * back to `Untyped` if `To` is not a topic.
+ * Improves the compiler's errors for `send`. If no overload matches, TypeScript reports only the
+ * last one. With this as its parameter type, the error points at the record's wrong field. It is
+ * `Untyped` if `To` is not a topic from `defineTopic`.
  */
 export type Reported<To, Untyped> = unknown extends To
   ? Untyped
@@ -123,7 +130,7 @@ type TypesOf<Format> = Format extends {
 
 type Tombstone<IsAllowed> = IsAllowed extends true ? null : never;
 
-/** The parts of a record that a definition encodes and decodes. */
+/** The parts of a record that a topic's schemas encode and decode. */
 export interface Fields<Data = unknown> {
   readonly key: Data;
   readonly value: Data;

@@ -1,4 +1,4 @@
-/** The options `tls` and `sasl`, in the forms of KafkaJS. No error quotes their values. */
+/** The `tls` and `sasl` options, modelled on those of KafkaJS. Error messages never show their secrets. */
 import type { ConnectionOptions } from 'node:tls';
 import { RelevoError } from '../errors.ts';
 import { checkNames, oneOf } from '../options.ts';

@@ -1,4 +1,4 @@
-/** Gives each call its header `authorization`: a password, a token, or the ticket of a SCRAM exchange on its channel. */
+/** Provides the `authorization` header of gRPC calls: a password, an OAuth token, or a ticket from a SCRAM login. */
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';

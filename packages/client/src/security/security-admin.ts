@@ -29,7 +29,7 @@ export interface Grant extends Tasks, AdminCallOptions {
   /** The user that the rules are for; `*` is everybody. Give either this or `role`. */
   readonly user?: string;
   readonly role?: string;
-  /** Only from this IP address. Default: from all. */
+  /** Limits the rules to clients with this IP address. Default: any address. */
   readonly host?: string;
 }
 
@@ -57,7 +57,10 @@ export interface RoleMember {
   readonly user: string;
 }
 
-/** A per-broker rate limit for a user, a client id, both, or an IP address. An empty string sets the default quota. */
+/**
+ * A per-broker rate limit for a user, a client id, both, or an IP address. An empty name, as in
+ * `user: ''`, sets the default for all that have no quota of their own.
+ */
 export interface Quota {
   readonly user?: string | undefined;
   readonly clientId?: string | undefined;
@@ -168,12 +171,15 @@ export class SecurityAdmin {
     );
   }
 
-  /** Checks if a user has each right needed to `produce`, `consume` and so on. A prefix is tested with one name. */
+  /**
+   * Checks if a user has each right needed to `produce`, `consume` and so on. For a pattern such as
+   * `orders.*`, it tests only one matching name.
+   */
   async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
     checkNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
     const needed = rightsFor(options);
-    // Also check `describe`. It comes with `read` and `write`, so report it only if a rule denies
-    // it.
+    // The rights `read` and `write` imply `describe`, but a deny rule can still take it away. So
+    // check `describe` too, and report it only in that case.
     const implied = needed.filter(
       ({ task, action }) => task !== 'rights' && (action === 'read' || action === 'write'),
     );

@@ -47,7 +47,7 @@ type Check = (
   readonly (RightPattern & { readonly allowed: boolean; readonly rule: Acl | undefined })[]
 >;
 
-/** 16 bytes in base64url. */
+/** Matches the random part of a generated transactional id: 16 bytes in base64url. */
 const UUID = /^[\w-]{21}[AQgw]$/;
 const RIGHTS_PER_CALL = 1000;
 /** The audit log cuts names to this length. */

@@ -13,9 +13,9 @@ type Names = string | readonly string[];
 export type RightPattern = Right & { readonly prefixed?: boolean };
 
 export interface Tasks {
-  /** Writes to these topics. */
+  /** The topics that the user may write to. */
   readonly produce?: Names;
-  /** Reads these topics: alone, in a group or as jobs. */
+  /** The topics that the user may read, with a consumer or a queue worker. */
   readonly consume?: Names;
   /** The consumer groups and queues that the user may join. */
   readonly group?: Names;
@@ -24,29 +24,31 @@ export interface Tasks {
    * `CLIENT_ID-*`. For a processor, give its `transactionalIdPrefix` followed by `processor:*`.
    */
   readonly transact?: Names;
-  /** Creates, configures and deletes these topics. */
+  /** The topics that the user may create, configure and delete. */
   readonly manage?: Names;
   /**
-   * The groups or queues that the user may configure and delete. Resetting their offsets needs the
-   * tasks `group` and `consume` instead; any other change of offsets needs `consume` too.
+   * The groups or queues that the user may configure and delete. To let it reset offsets, grant
+   * `group` and `consume` instead. For other changes of offsets, grant this and `consume`.
    */
   readonly manageGroup?: Names;
-  /** Reads the schemas of these subjects. `produce` and `consume` include that for TOPIC-key and TOPIC-value, but not for their references. */
+  /**
+   * The subjects whose schemas the user may read. `produce` and `consume` already cover the
+   * subjects TOPIC-key and TOPIC-value, but not other subjects that their schemas reference.
+   */
   readonly readSchema?: Names;
-  /** Adds versions to these subjects. */
+  /** The subjects in which the user may register schemas. */
   readonly registerSchema?: Names;
-  /** Configures these subjects, and deletes their versions. */
+  /** The schema subjects that the user may configure, and delete versions from. */
   readonly manageSchema?: Names;
-  /** Publishes over MQTT to the names that match these filters. A level may be `{user}` or `{clientId}`. */
+  /** The MQTT topic filters that the user may publish to. A level may be the placeholder `{user}` or `{clientId}`. */
   readonly mqttPublish?: Names;
-  /** Receives over MQTT what matches these filters. A shared subscription also needs `group`. */
+  /** The MQTT topic filters that the user may subscribe to. A shared subscription also needs `group`. */
   readonly mqttSubscribe?: Names;
   /** Lets the user describe the cluster, its metrics, and all topics, groups and transactions, but not read records. */
   readonly monitor?: boolean;
   /**
-   * For the user with which another cluster mirrors this one. It lets the mirror copy the exact
-   * state of groups, limited to the groups that the user may describe and the topics that it may
-   * read.
+   * Grant this to the user that another cluster logs in as to mirror this one. It allows copying
+   * the exact state of the groups that the user may describe, for the topics that it may read.
    */
   readonly mirror?: boolean;
   /** Lets the user change the cluster's settings, brokers and replicas, and also its users and ACLs. */

@@ -1,6 +1,6 @@
 import type { Tracing } from './tracing.ts';
 
-/** Programs without tracing do not load OpenTelemetry. */
+/** Imports OpenTelemetry on demand, so that programs without tracing never load it. */
 export async function loadTracing(clientId: string): Promise<Tracing> {
   const { OpenTelemetry } = await import('./open-telemetry.ts');
   return new OpenTelemetry(clientId);

@@ -1,8 +1,9 @@
 /**
- * Spans by OpenTelemetry's semantic conventions for messaging. Loaded only with the option `tracing`.
+ * Creates spans that follow OpenTelemetry's conventions for messaging, if `tracing` is on.
  *
- * A record remembers the active context when it is prepared, but its span starts when it is submitted. So records
- * that are dropped in between, such as the outputs of a failed handler, leave no open span.
+ * An outgoing record captures its parent span when it is serialized, but its own span starts only
+ * when it is handed to the producer. So a record that is dropped in between, such as the output of
+ * a failed handler, leaves no unfinished span.
  */
 import {
   INVALID_SPAN_CONTEXT,

@@ -6,7 +6,7 @@ import type { HeaderInput } from '@relevo/record/batch-builder';
 
 const PARENT = 'traceparent';
 const STATE = 'tracestate';
-/** Versions after 00 may have more fields. */
+/** Matches a W3C `traceparent` header. Format versions after 00 may append further fields. */
 const PARENT_FORMAT = /^(?!ff)([\da-f]{2})-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(-.*)?$/;
 
 /** Reads the trace context from record headers. Returns undefined if there is no valid one. */

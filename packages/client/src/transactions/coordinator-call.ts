@@ -8,9 +8,9 @@ import { coordinatorIn } from '../group/coordinator.ts';
 import { deferred, onAbort } from '../waiting.ts';
 
 export interface CoordinatorCall<Request, Response> {
-  /** Describes the call in errors. */
+  /** Names the operation in error messages, such as `committing offsets of group "billing"`. */
   readonly what: string;
-  /** The internal topic of the coordinators. */
+  /** The internal topic for group or transaction state. The leader of `key`'s partition is the coordinator. */
   readonly topic: string;
   /** The transactional id, or the group. */
   readonly key: string;
@@ -29,8 +29,8 @@ export interface CoordinatorCall<Request, Response> {
 const ATTEMPT_MS = 10_000;
 
 /**
- * Rejects with the coordinator's final refusal, TIMED_OUT or CLOSED. `outcomeUnknown` is false only if the first attempt was
- * refused: a coordinator that answers with a retriable error may have written its decision.
+ * Calls a coordinator, with retries. Rejects with a non-retriable error, TIMED_OUT or CLOSED. After
+ * any retry, the error has `outcomeUnknown`, because the earlier attempt may have taken effect.
  */
 export async function callCoordinator<Request, Response>(
   deps: LinkDeps,

@@ -39,14 +39,14 @@ export class OpenTransaction {
     return this.#state === 'complete';
   }
 
-  /** False: the brokers know nothing of this transaction. */
+  /** Whether any record or offset was sent. If not, the transaction needs no commit or abort. */
   get hasWrites(): boolean {
     return this.#hasWrites;
   }
 
   /**
-   * Sends a record in the transaction. `reject` gets the transaction's first error; `isCause` if it
-   * is this record's.
+   * Sends a record in the transaction. On failure, `outcome.reject` gets the error that failed the
+   * transaction, and `isCause` says whether this record caused that error.
    */
   add(
     record: PreparedRecord,

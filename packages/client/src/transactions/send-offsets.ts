@@ -11,7 +11,7 @@ import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import { isFenced, isGone } from '../group/offsets.ts';
 import { callCoordinator } from './coordinator-call.ts';
 
-/** What a transaction commits: an `OffsetSnapshot`, or offsets of a group without members. */
+/** The consumer offsets that a transaction commits. */
 export interface TransactionOffsets
   extends
     Pick<OffsetSnapshot, 'group' | 'isEmpty' | 'requests'>,

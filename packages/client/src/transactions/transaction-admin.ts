@@ -25,16 +25,16 @@ export type TransactionState = (typeof TRANSACTION_STATES)[number];
 /** A transactional id, with its open or last transaction. */
 export interface ListedTransaction {
   readonly transactionalId: string;
-  /** A `TransactionState`. */
+  /** The transaction's state, such as `Ongoing`; see `TransactionState`. */
   readonly state: string;
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly timeoutMs: number;
-  /** Ms since 1970 UTC; undefined: there was no transaction yet. */
+  /** When the latest transaction began, in ms since 1970 UTC; undefined if there has been none. */
   readonly startedMs: number | undefined;
   /** When the state last changed, ms since 1970 UTC. */
   readonly updatedMs: number;
-  /** The id of the broker. */
+  /** The id of the broker that coordinates this transactional id. */
   readonly coordinator: number;
 }
 
@@ -56,18 +56,18 @@ export interface DescribedProducer extends TopicPartition {
   readonly producerEpoch: number;
   /** The sequence number of the producer's last record; undefined if it has written none in its current epoch. */
   readonly lastSequence: number | undefined;
-  /** Ms since 1970 UTC. */
+  /** The time of the producer's last write to this partition, in ms since 1970 UTC. */
   readonly lastTimestampMs: number;
   /** The coordinator epoch in this producer's last transaction marker; undefined if there is no marker. */
   readonly coordinatorEpoch: number | undefined;
-  /** The offset and time (ms since 1970 UTC) of the first record of its open transaction; undefined: none is open. */
+  /** Where and when (ms since 1970 UTC) the producer's open transaction began; undefined if it has none. */
   readonly transaction: { readonly startOffset: number; readonly startedMs: number } | undefined;
 }
 
 export interface TransactionsQuery extends AdminCallOptions {
-  /** Default: all. */
+  /** Only transactions in these states. Default: all. */
   readonly states?: readonly TransactionState[] | undefined;
-  /** Default: all. */
+  /** Only transactions of these producers. Default: all. */
   readonly producerIds?: readonly number[] | undefined;
   /** Only transactions that have been open for at least this long, ms. */
   readonly minOpenMs?: number | undefined;
@@ -75,7 +75,7 @@ export interface TransactionsQuery extends AdminCallOptions {
 
 export interface ProducersQuery extends AdminCallOptions {
   readonly topic: string;
-  /** Default: all. */
+  /** The partitions whose producers to list. Default: all. */
   readonly partitions?: readonly number[] | undefined;
 }
 
@@ -122,7 +122,7 @@ export class TransactionAdmin {
     return { ...answer, transactions: answer.transactions.map(listed) };
   }
 
-  /** Rejects with TRANSACTIONAL_ID_NOT_FOUND if the id is unknown or has expired. */
+  /** Describes a transactional id. Rejects with TRANSACTIONAL_ID_NOT_FOUND if it is unknown or has expired. */
   async describe(
     transactionalId: string,
     options: AdminCallOptions = {},
@@ -135,8 +135,8 @@ export class TransactionAdmin {
   }
 
   /**
-   * Aborts the open transaction of the id, as its timeout would. Its producer can go on with the next one. Rejects with
-   * INVALID_TXN_STATE if none is open.
+   * Aborts the open transaction of a transactional id, as if it had timed out. The producer can
+   * still run further transactions. Rejects with INVALID_TXN_STATE if no transaction is open.
    */
   async abort(
     transactionalId: string,
@@ -176,8 +176,8 @@ export class TransactionAdmin {
   }
 
   /**
-   * Aborts a hanging transaction in one partition, and returns its producer as it was before. Rejects with INVALID_TXN_STATE if
-   * no open transaction starts at the offset, or if it does not hang.
+   * Aborts a hanging transaction in one partition, and returns the producer's state from before the
+   * abort. Rejects with INVALID_TXN_STATE unless a hanging transaction starts at `startOffset`.
    */
   async abortHanging(options: HangingAbort): Promise<DescribedProducer> {
     checkCall('call of transactions.abortHanging', options, {

@@ -1,4 +1,4 @@
-/** `producer.transaction`: checks the calls of the application, and gives its function a `Transaction`. */
+/** Implements `producer.transaction`: validates its arguments, and builds the `tx` object for its callback. */
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, callError } from '../errors.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
@@ -32,7 +32,7 @@ export class TransactionCalls<Key, Value> {
   /** Runs the transactions. Without a `transactionalId`, it is created only when the first one begins. */
   #transactor: Transactor | undefined;
 
-  /** Throws INVALID_ARGUMENT. */
+  /** Throws INVALID_ARGUMENT if the producer's transaction options are invalid. */
   constructor(
     options: ProducerOptions<Key, Value>,
     preparer: RecordPreparer<Key, Value>,
@@ -46,9 +46,9 @@ export class TransactionCalls<Key, Value> {
     this.#deps = deps;
     if (this.#id === undefined) return;
     this.#checkIdempotent();
-    // Fence the previous producer with this id now, not at our first transaction. If it left one
-    // open, that may block the very records that the application must read before it starts a
-    // transaction.
+    // Fence the previous producer with this transactional id now, which aborts its open
+    // transaction. That transaction could block the input that the application is waiting for, so
+    // that our own first transaction would not begin.
     this.#transactor = this.#newTransactor();
     deps.producers.idHolders.add(this);
     this.#transactor.holdId(() => deps.producers.idHolders.delete(this));
@@ -134,8 +134,8 @@ export function transactionOf<Key, Value>(
   function send(input: readonly Input[]): Promise<Receipt[]>;
   function send(input: Input | readonly Input[]): Promise<Receipt | Receipt[]> {
     const sent = start(input);
-    // Callers need not await `send`, as its error fails the transaction, unless that is already
-    // complete.
+    // Avoid an unhandled rejection if the caller does not await `send`: the transaction reports the
+    // error. A transaction that has already completed cannot, so leave the rejection alone then.
     if (!open.isComplete) sent.catch(() => undefined);
     return sent;
   }

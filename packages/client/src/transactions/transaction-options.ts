@@ -1,4 +1,4 @@
-/** What applications see of transactions, and the checks of their options. */
+/** The public types of `producer.transaction`, and the validation of its options. */
 import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
 import type { GroupConsumer } from '../group/group-consumer.ts';
 import { DAY_MS, checkMethods, checkNames, invalid, text, wholeWithin } from '../options.ts';
@@ -39,7 +39,10 @@ export interface TransactionOptions {
    * callback may have side effects.
    */
   readonly attempts?: number;
-  /** Fails the transaction with ABORTED, unless its commit has begun. A queued one fails only when it would start. */
+  /**
+   * Aborting this signal fails the transaction with ABORTED, unless its commit has begun. If it is
+   * queued behind other transactions, it fails only once they have ended.
+   */
   readonly signal?: AbortSignal;
 }
 

@@ -1,7 +1,10 @@
 /** Detects whether code was called from inside a transaction's callback, or merely runs concurrently with it. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-/** The transaction callbacks that enclose the running code. Shared, as each AsyncLocalStorage slows all promises. */
+/**
+ * Tracks which transaction callbacks the running code is inside. All producers share it, because
+ * each additional AsyncLocalStorage slows down every promise.
+ */
 const storage = new AsyncLocalStorage<readonly Call[]>();
 let running = 0;
 

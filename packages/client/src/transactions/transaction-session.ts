@@ -5,10 +5,10 @@
  *
  *   call             answer                   due next
  *   any              a new epoch              nothing
- *   any              none in time             the same call
- *   any              PRODUCER_FENCED          the session is over; with a random id: init, as a new producer
+ *   any              a timeout                the same call
+ *   any              PRODUCER_FENCED          none, it is fatal; with a random id: init, as a new producer
  *   commit           TRANSACTION_ABORTABLE    abort
- *   commit, abort    another refusal          init, with the current epoch (KIP-360)
+ *   commit, abort    any other error          init, with the current epoch (KIP-360)
  *
  * After `renewalMs` of inactivity, init is also due, because the transactional id may have expired.
  */
@@ -64,7 +64,7 @@ export class TransactionSession {
     return this.#due === undefined ? this.#identity : undefined;
   }
 
-  /** The error of all further transactions, if a newer producer has the id. */
+  /** Set once this producer has been fenced. All later transactions fail with this error. */
   get fenced(): RelevoError | undefined {
     return this.#fenced;
   }
@@ -86,7 +86,8 @@ export class TransactionSession {
     const idleMs = this.#deps.ports.clock.monotonicMs() - this.#answeredMs;
     if (this.#due === undefined && idleMs >= this.renewalMs) {
       this.#due = 'init';
-      // No other producer can have a random transactional id, so start afresh, even if fenced.
+      // Register as a new producer. That fences nobody else, because our transactional id is
+      // random.
       if (this.#settings.isRandomId) this.#identity = undefined;
     }
     while (this.#due !== undefined) {
@@ -113,7 +114,7 @@ export class TransactionSession {
     return this.#identity;
   }
 
-  /** Rejects with `outcomeUnknown` if the transaction may be committed (invariant C1). */
+  /** Commits the transaction. If it rejects but may have committed, the error has `outcomeUnknown` (invariant C1). */
   async commit(): Promise<void> {
     const cause = await this.#make('commit', this.#settings.producer.deliveryTimeoutMs);
     if (cause === undefined) return;

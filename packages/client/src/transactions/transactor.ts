@@ -47,12 +47,12 @@ const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
 
 /**
  * Whether a write that failed with this error can succeed in a new transaction. That includes a
- * batch that was refused on a retry: it may just be too large, and a retried batch cannot be split.
+ * batch rejected on a retry: it may just be too large, and a new transaction can send it in parts.
  */
 export const isTransient = ({ code, outcomeUnknown }: RelevoError): boolean =>
   TRANSIENT.has(code) || (isRecordRefused(code) && outcomeUnknown);
 
-/** Whether a member of a group whose transaction failed like this can continue at the committed offsets. */
+/** Whether a consumer can recover from this transaction error by rewinding to its committed offsets. */
 export const mayGoOnAfter = ({ code, outcomeUnknown }: RelevoError): boolean =>
   outcomeUnknown ||
   code === 'TRANSACTION_ABORTED' ||
@@ -69,7 +69,7 @@ export class Transactor {
   #waiting = 0;
   #isClosed = false;
   #renewal: TimerHandle | undefined;
-  /** Fails the open transaction without waiting for its function. */
+  /** Fails the open transaction at once, without waiting for the application's callback to return. */
   #interrupt: ((error: RelevoError) => void) | undefined;
 
   constructor(settings: TransactionSettings, deps: AccumulatorDeps) {
@@ -91,7 +91,10 @@ export class Transactor {
     return this.#session.isUnsettled;
   }
 
-  /** Fences earlier producers with this id, in the background. If that fails, the first transaction does it. */
+  /**
+   * Fences earlier producers with our transactional id, in the background. If that fails, the first
+   * transaction tries again.
+   */
   takeOver(): void {
     this.#session.begin().catch((error: unknown) => {
       this.#deps.ports.logger.debug('could not take over the transactional id', {
@@ -180,7 +183,7 @@ export class Transactor {
     return result;
   }
 
-  /** Also waits for the consumer's earlier transactions, which other producers may run. */
+  /** Gets the producer epoch, and waits for earlier transactions that commit offsets of the same consumer. */
   async #begin({ signal, offsets }: TransactionRequest<unknown>): Promise<ProducerIdentity> {
     const aborted = deferred<never>();
     const stopListening = onAbort(signal, () =>
