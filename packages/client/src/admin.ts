@@ -545,6 +545,7 @@ export class Admin {
   /**
    * Resets a group's committed offsets, all or none. Without `execute: true`, it is a dry run that
    * returns the new offsets. A real reset rejects with NON_EMPTY_GROUP if the group has members.
+   * Only `shiftBy` moves the partitions that it can, and returns the others with their `error`.
    */
   async resetGroupOffsets(options: OffsetReset): Promise<readonly ResetOffset[]> {
     checkReset(options);
