@@ -28,6 +28,7 @@ export class Stage {
   /** The built workspace of `--before`. */
   readonly beforeRoot: string | undefined;
   readonly #kafka: KafkaCluster | undefined;
+  #degradation: object | undefined;
   readonly #ends: (() => Promise<void> | void)[] = [];
   #classPath: string | undefined;
 
@@ -51,7 +52,11 @@ export class Stage {
 
   async startRelevo(root = ROOT, brokers = 3): Promise<RelevoSystem> {
     const system = await RelevoSystem.start(root, brokers);
-    this.#ends.push(() => system.cluster.destroy());
+    this.#ends.push(async () => {
+      const lines = system.cluster.brokers.flatMap((broker) => broker.logLines());
+      this.#degradation ??= lines.find(({ event }) => event === 'broker degraded');
+      await system.cluster.destroy();
+    });
     return system;
   }
 
@@ -69,6 +74,9 @@ export class Stage {
 
   async end(): Promise<void> {
     for (const end of this.#ends.toReversed()) await end();
+    // Writes then wait for one replica less, which would flatter the figures.
+    if (this.#degradation)
+      throw new Error(`a broker was degraded: ${JSON.stringify(this.#degradation)}`);
   }
 
   start(program: string, args: readonly string[]): LineProcess {
