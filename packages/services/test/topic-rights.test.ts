@@ -142,11 +142,15 @@ test(
 );
 
 test(
-  'a restore needs the rights to read the old name and to create the new one',
+  'a restore needs the rights to read and delete the old name, and to create the new one',
   scenario(async ({ client: { admin }, secretId: topicId, deny }) => {
     await admin.deleteTopic('secret');
     const restore = (topic = 'secret') => admin.restoreTopic(topic, { as: 'mine', topicId });
-    for (const right of [/read topic:secret/, /create (cluster:|topic:mine)/]) {
+    for (const right of [
+      /read topic:secret/,
+      /delete (cluster:|topic:secret)/,
+      /create (cluster:|topic:mine)/,
+    ]) {
       deny(right);
       await expect(restore()).rejects.toMatchObject({ code: REFUSED });
     }
@@ -155,7 +159,7 @@ test(
     await expect(admin.purgeTopic('secret')).rejects.toMatchObject({ code: REFUSED });
     // The id does not lead around the rights of the name.
     await expect(restore('open')).rejects.toThrow('no deleted topic');
-    deny(/cluster:|(create|delete|write) topic:secret/);
+    deny(/cluster:|(create|write) topic:secret/);
     expect(await restore()).toMatchObject({ topic: 'mine', topicId });
   }),
 );
