@@ -49,6 +49,24 @@ describe('members share the partitions of their topics', () => {
     expect(stateOf(coordinator)).toBe('Stable');
   });
 
+  test('a change within an epoch is repeated until the member reports it', () => {
+    const coordinator = withOrders();
+    const a = join(coordinator, 'a', { isSlow: true });
+    a.catchUp();
+    const b = join(coordinator, 'b', { isSlow: true });
+    for (const [member, partitions] of [
+      [a, [0, 1, 2]],
+      [b, [3, 4, 5]],
+    ]) {
+      // librdkafka asks like this again when an answer has come too late.
+      for (let asked = 0; asked < 2; asked++)
+        expect(member.heartbeat({ owned: undefined }).assignment).toMatchObject([{ partitions }]);
+      member.catchUp();
+      member.heartbeat();
+      expect(member.heartbeat({ owned: undefined }).assignment).toBeUndefined();
+    }
+  });
+
   test('members are told when it is their turn, so a rebalance takes round trips only', () => {
     const coordinator = withOrders();
     const a = join(coordinator, 'a');

@@ -75,6 +75,11 @@ export class ConsumerGroup {
   /** A hash of the subscribed topics' metadata at the time when the target assignment was computed. */
   topicsHash = 0;
   readonly members: Map<string, GroupMember> = new Map();
+  /**
+   * Members whose partitions have changed within their epoch, and that have not reported them yet.
+   * If that answer was lost, the epoch does not show it, and librdkafka does not ask for it again.
+   */
+  readonly unconfirmed: Set<string> = new Set();
   readonly targets: Map<string, Partitions> = new Map();
   /** The topics that match each pattern. A missing pattern is still being evaluated. */
   readonly patterns: Map<string, ReadonlySet<string>> = new Map();
@@ -139,6 +144,7 @@ export class ConsumerGroup {
     if (facts === undefined) {
       this.setAssignment(memberId, undefined);
       this.members.delete(memberId);
+      this.unconfirmed.delete(memberId);
       return;
     }
     if (facts.instanceId !== undefined) this.#instances.set(facts.instanceId, memberId);

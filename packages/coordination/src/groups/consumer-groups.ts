@@ -139,8 +139,13 @@ export class ConsumerGroups {
       owned !== undefined;
     const hasChanged = !samePartitions(after.assignment.assigned, before.assignment.assigned);
     const isBehind = request.memberEpoch !== before.assignment.epoch;
+    const { unconfirmed } = change.before;
+    if (samePartitions(after.assignment.assigned, owned)) unconfirmed.delete(before.id);
+    else if (hasChanged && after.assignment.epoch === request.memberEpoch)
+      unconfirmed.add(before.id);
+    const mayHaveMissed = owned === undefined && unconfirmed.has(before.id);
     const assignment =
-      isJoining || isFull || hasChanged || isBehind
+      isJoining || isFull || hasChanged || isBehind || mayHaveMissed
         ? listPartitions(after.assignment.assigned, this.#topics)
         : undefined;
     return this.#outcome(change, before.id, {
@@ -156,7 +161,9 @@ export class ConsumerGroups {
     now: Now,
   ): Outcome<ConsumerHeartbeatAnswer> | undefined {
     if (!saysNothingNew(request)) return undefined;
-    const known = this.groups.get(request.group)?.members.get(request.memberId);
+    const group = this.groups.get(request.group);
+    if (group?.unconfirmed.has(request.memberId) === true) return undefined;
+    const known = group?.members.get(request.memberId);
     const { clientId, host } = request.caller;
     if (known?.facts.caller.clientId !== clientId || known.facts.caller.host !== host)
       return undefined;
