@@ -193,9 +193,15 @@ export const CONTEXTS_LEVEL = 18;
 /** From this feature level on, brokers report their network latency, and slow ones can lose their leaderships. */
 export const DEGRADATION_LEVEL = 19;
 
+/**
+ * From this feature level on, the cluster has schedules, and all brokers let workers keep jobs through a
+ * change of leader, postpone and cancel jobs, and enforce a queue's rate limit.
+ */
+export const JOBS_LEVEL = 20;
+
 /** The range of levels that this version of Relevo supports for each feature. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 19 }],
+  [METADATA_VERSION, { min: 0, max: 20 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
