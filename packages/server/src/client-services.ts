@@ -53,6 +53,7 @@ import { createRecordServices } from '@relevo/services/core/record-services';
 import { Routing } from '@relevo/services/core/routing';
 import type { TopicUndo } from '@relevo/services/core/topic-undo';
 import type { Topics } from '@relevo/services/core/topics';
+import { createKeyedSends } from '@relevo/services/relay/create-keyed-sends';
 import { createRelay } from '@relevo/services/relay/create-relay';
 import { createSchemas } from '@relevo/services/schemas/create-schemas';
 import type { SecurityServices } from '@relevo/services/security/create-security';
@@ -179,6 +180,7 @@ export function clientServices(
     built.mirrors.store,
     built.mirrors.component,
     mirrorsOverGrpc(built.mirrors.mirrors),
+    built.relay.component,
     built.stateless.component,
     built.mqtt.component,
     mqttClientsOverGrpc({ mqttClients: built.mqtt.mqttClients }),
@@ -264,7 +266,7 @@ function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
   return { component, services, internalTopics, coordinatorDeps };
 }
 
-function buildRelay({ node, env }: Wiring, built: Built<'schemas' | 'records'>) {
+function buildRelay({ config, node, env }: Wiring, built: Built<'schemas' | 'records'>) {
   const { brokerCalls, freshness, access, fetchBudget, topicDefaults } = node;
   const { payloadChecks } = built.schemas;
   const { relay, leaders } = createRelay({
@@ -277,7 +279,13 @@ function buildRelay({ node, env }: Wiring, built: Built<'schemas' | 'records'>) 
     topicDefaults,
     payloadChecks,
   });
-  return { relay, leaders, offsets: new LogOffsets({ ...env, leaders }) };
+  const { keyedSends, component } = createKeyedSends(config, {
+    ...built.records.coordinatorDeps,
+    access,
+    relay,
+    producerIds: built.records.services.producerIds,
+  });
+  return { relay, leaders, keyedSends, component, offsets: new LogOffsets({ ...env, leaders }) };
 }
 
 function buildGroupCoordinators({ config, node }: Wiring, built: Built<'records'>) {
@@ -440,21 +448,20 @@ function buildMirrors(
 }
 
 function buildStateless(
-  { config, node }: Wiring,
+  { node }: Wiring,
   built: Built<'schemas' | 'records' | 'relay' | 'queues'>,
 ) {
   const { admin } = node;
-  const { producerIds } = built.records.services;
-  const { relay, offsets } = built.relay;
+  const { relay, offsets, keyedSends } = built.relay;
   const { workerDeps, sharesOfLeaders } = built.queues;
-  const { component, ...services } = createStateless(config, {
+  const { component, ...services } = createStateless({
     ...built.records.coordinatorDeps,
     ...workerDeps,
     offsets,
     admin,
     sharesOfLeaders,
     relay,
-    producerIds,
+    keyedSends,
     ...built.schemas.registry,
     localOffsets: built.records.services.offsets,
   });

@@ -43,7 +43,7 @@
 - name: http-keys-forgotten
   why: A repeat of an unfinished request with an idempotency key uses a new producer.
   edits:
-    - file: http-server/src/stateless/keyed-sends.ts
+    - file: services/src/relay/keyed-sends.ts
       right: |-
         if (!isOwn) batches = batchesOf(topic, records, plan);
       wrong: ''

@@ -5,7 +5,7 @@ import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type { Problem } from '@relevo/http-api/api';
 import { BrokersDown } from '@relevo/services/core/admin';
-import { KeyReused } from '../stateless/keyed-sends.ts';
+import { KeyReused } from '@relevo/services/relay/keyed-sends';
 
 const STATUSES: Partial<Record<GrpcStatus, number>> = {
   INVALID_ARGUMENT: 400,

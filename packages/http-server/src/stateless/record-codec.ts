@@ -20,6 +20,7 @@ import type { Access } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { SchemaIds } from '@relevo/services/relay/keyed-sends';
 import type { PlainRecord } from '@relevo/services/relay/records';
 import type { Schemas } from '@relevo/services/schemas/schemas';
 
@@ -69,8 +70,6 @@ export interface UnencodedRecord extends PlainRecord {
    */
   readonly forms?: ByPart<'string' | 'bytes'> | undefined;
 }
-
-export type SchemaIds = ByPart<number>;
 
 interface Encoding {
   readonly topic: string;

@@ -1,5 +1,5 @@
 /**
- * Serves HTTP produce requests that have an idempotency key. Before anything is written, a plan for
+ * Serves produce requests that have an idempotency key. Before anything is written, a plan for
  * the request is stored at the broker that coordinates that key:
  *
  *     store the plan under the key ──> write the batches ──> store their offsets ──> respond
@@ -23,22 +23,21 @@ import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import { tokensOf } from '@relevo/record/receipt-token';
-import type { Access } from '@relevo/services/core/access';
-import { userOf } from '@relevo/services/core/caller';
-import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
-import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import type { NewProducer, ProducerIds } from '@relevo/services/core/producer-ids';
-import type { CallNumbers } from '@relevo/services/relay/numbered-sends';
-import { buildBatch } from '@relevo/services/relay/plain-jobs';
-import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
-import { portionsOf, receiptsOf } from '@relevo/services/relay/portions';
-import type { Layout, Portion } from '@relevo/services/relay/portions';
-import type { PlainRecord, Receipt, SendRequest, Trace } from '@relevo/services/relay/records';
-import type { Relay } from '@relevo/services/relay/relay';
-import { fits, tracedPortions } from '@relevo/services/relay/traced-records';
-import { base64 } from '@relevo/services/security/passwords';
-import type { SchemaIds } from './record-codec.ts';
+import type { Access } from '../core/access.ts';
+import { userOf } from '../core/caller.ts';
+import type { Caller } from '../core/caller.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
+import type { NewProducer, ProducerIds } from '../core/producer-ids.ts';
+import type { CallNumbers } from './numbered-sends.ts';
+import { buildBatch } from './plain-jobs.ts';
+import { SEND_TIMEOUT_DEFAULT_MS } from './plain-producer.ts';
+import { portionsOf, receiptsOf } from './portions.ts';
+import type { Layout, Portion } from './portions.ts';
+import type { PlainRecord, Receipt, SendRequest, Trace } from './records.ts';
+import type { Relay } from './relay.ts';
+import { fits, tracedPortions } from './traced-records.ts';
+import { base64 } from '../security/passwords.ts';
 
 const DIGEST_BYTES = 18;
 /**
@@ -46,6 +45,9 @@ const DIGEST_BYTES = 18;
  * batches are filled to each of these fractions of the size limit in turn, until the headers fit.
  */
 const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
+
+/** The ids of the schemas that the keys and the values of a request are encoded with. */
+export type SchemaIds = { [Part in 'key' | 'value']?: number | undefined };
 
 export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'receiptTokens'> {
   readonly key: string;
