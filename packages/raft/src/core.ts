@@ -236,7 +236,7 @@ export class Core {
     return this.configuration.voters.filter((voter) => voter.id !== this.self.id);
   }
 
-  /** Queues a message that need not wait for log writes. It waits only if the term is not durable yet. */
+  /** Queues a message to be sent at once or, if the current term is not on disk yet, as soon as it is. */
   send(to: ReplicaKey, body: MessageBody): void {
     const settled = this.durable.term === this.term;
     (settled ? this.messages : this.messagesAfterPersist).push(this.#message(to, body));
@@ -308,10 +308,7 @@ export class Core {
     this.electionDueMs = this.#timeoutEndMs();
   }
 
-  /**
-   * Multiplies the timeouts by `factor`. This includes the running election timer, unless it is a
-   * special short wait.
-   */
+  /** Multiplies the election and check-quorum timeouts by `factor`, including an election timeout in progress. */
   stretchTimeouts(factor: number): void {
     const isRunning = this.electionDueMs === this.#timeoutEndMs();
     this.timeoutFactor = factor;
@@ -322,7 +319,7 @@ export class Core {
     return this.#waitingSinceMs + this.#electionTimeoutMs * this.timeoutFactor;
   }
 
-  /** True if there may be a live leader, so we must not help to depose it. */
+  /** Whether this replica leads, or has recently heard from a leader. If so, it refuses to vote for a new one. */
   leaderIsAlive(nowMs: number): boolean {
     if (this.role.kind === 'leader') return true;
     const contact = this.leaderContact;

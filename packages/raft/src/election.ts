@@ -138,7 +138,7 @@ function countPreVotes(core: Core, nowMs: number): void {
   }
 }
 
-/** The pre-vote is lost: too many voters have a longer log or a live leader. */
+/** Becomes a follower again, after so many voters have refused the pre-vote that no majority is possible. */
 function giveUpPreVote(core: Core, nowMs: number): void {
   core.becomeFollower(core.term, undefined, nowMs);
   if (core.leaderContact?.gone === true) {

@@ -139,7 +139,8 @@ export function contradictionOf(core: Core, { from, to, term, body }: Message): 
     case 'heartbeat':
     case 'snapshot':
     case 'timeoutNow': {
-      // The leader is unknown if this replica has not heard from it since a restart or a new term.
+      // Only a leader sends these messages, so the sender must be this term's leader, if we know
+      // it.
       const leaderId = core.role.kind === 'leader' ? core.self.id : core.leaderContact?.id;
       return leaderId === undefined || leaderId === from.id
         ? undefined

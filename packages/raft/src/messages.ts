@@ -28,7 +28,7 @@ export interface SnapshotMetadata {
   readonly configuration: Configuration;
 }
 
-/** The state machine's state after `index`. `data` is opaque to the core. */
+/** A snapshot of the state machine. The Raft algorithm does not interpret `data`. */
 export interface Snapshot extends SnapshotMetadata {
   readonly data: Uint8Array;
 }

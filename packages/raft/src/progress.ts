@@ -40,7 +40,7 @@ export class Progress {
   lastContactMs: number;
   /** True if the follower has answered this leader, and its process is not known to be gone. */
   responsive = false;
-  /** The directory id that the follower gave in its last answer. */
+  /** The id of the follower's data directory, from its last reply. The id changes if the disk is wiped. */
   directoryId: DirectoryId = UNPINNED;
   /** The newest commit index that was sent to the follower in an append. */
   commitSent: LogIndex = logIndex(0);

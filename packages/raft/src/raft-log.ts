@@ -27,7 +27,7 @@ export class RaftLog {
   /** The pending disk writes, oldest first. Each makes the log durable up to its `lastIndex`. */
   #writes: { lastIndex: number }[] = [];
 
-  /** `base` is the last compacted entry. `entries` are the entries after it, and must already be on disk. */
+  /** `entries` must already be on disk. `base` is the index and term of the entry just before them. */
   constructor(base: EntryId, entries: readonly Entry[]) {
     this.#base = base;
     this.#entries = [];
@@ -126,8 +126,9 @@ export class RaftLog {
   }
 
   /**
-   * Finds the last entry up to `index` that could match another replica's log, whose entry at
-   * `index` has `term` (0 if unknown). Entries with a higher term cannot match.
+   * Helps to find where two logs diverge. The other log's entry at `index` has `term`, so none of
+   * its earlier entries has a higher term. Returns our last entry up to `index` with at most that
+   * term.
    */
   mayAgreeAt(index: LogIndex, term: Term): EntryId {
     let at = Math.min(index, this.lastIndex);
@@ -136,7 +137,7 @@ export class RaftLog {
     return { index: found, term: this.termAt(found) ?? toTerm(0) };
   }
 
-  /** The changes that storage must write next. Each call must be followed by one `writeDone`. */
+  /** Returns the log changes since the last call, to be written to disk. Call `writeDone` once they are synced. */
   takeUnoffered(): { truncateFrom: LogIndex | undefined; entries: readonly Entry[] } {
     const truncateFrom = this.#truncateFrom;
     const entries = this.#entries.slice(this.#offeredIndex - this.#base.index);
@@ -153,7 +154,7 @@ export class RaftLog {
     if (lastIndex > this.#persistedIndex) this.#persistedIndex = logIndex(lastIndex);
   }
 
-  /** Restarts the log after a snapshot. Storage drops its whole log too. */
+  /** Empties the log when a snapshot from the leader is installed. `base` is the snapshot's last entry. */
   restore(base: EntryId): void {
     this.#base = base;
     this.#entries = [];

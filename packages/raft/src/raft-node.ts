@@ -128,7 +128,7 @@ export class RaftNode {
     return core.hasElectionTimeout ? core.electionDueMs : Infinity;
   }
 
-  /** From now on, waits `factor` times as long for a leader or a majority. Heartbeats keep their interval. */
+  /** Sets the election and check-quorum timeouts to `factor` times their configured values. */
   stretchTimeouts(factor: number): void {
     assert(factor >= 1, 'timeouts are never shorter than configured', { factor });
     this.#core.stretchTimeouts(factor);
@@ -170,9 +170,8 @@ export class RaftNode {
   }
 
   /**
-   * Whether the message is addressed to this node's id and to the id of its data directory, which
-   * changes if the disk is wiped. The directory id may be left out only if this replica is a quorum
-   * member.
+   * Whether the message is addressed to this node and its current data directory, and not to a disk
+   * that was since wiped. A message without a directory id is accepted only by quorum members.
    */
   #isForUs({ to, from }: Message): boolean {
     const { self } = this.#core;
@@ -182,9 +181,9 @@ export class RaftNode {
   }
 
   /**
-   * Becomes a follower in the message's newer term, and returns true. Returns false instead for a
-   * vote request while our leader is alive, unless the request is part of a leadership transfer and
-   * is for the very next term.
+   * Handles a message with a higher term: becomes a follower in that term, and returns true. But
+   * while the current leader is alive, a vote request is ignored and the result is false, unless
+   * that leader has asked for the election to transfer its leadership.
    */
   #followsTerm({ body, term, from }: Message, nowMs: number): boolean {
     const core = this.#core;
@@ -298,9 +297,10 @@ export class RaftNode {
   // ---------------------------------------------------------------------------------------- Application
 
   /**
-   * Appends entries on the leader, all or none. They are committed when a Ready's `committed` has
-   * them with `term`. If the entry at `lastIndex` has another term there, they are lost. If the
-   * leader loses leadership before that, the outcome is unknown.
+   * Appends entries on the leader, all or none, and returns the index and term of the last one.
+   * They are committed once `ready()` reports that index as committed with the same term. A
+   * different term means that another leader has overwritten the entry. Losing leadership leaves
+   * the outcome open.
    */
   propose(data: readonly Uint8Array[], nowMs: number): ProposeResult {
     const core = this.#core;
@@ -322,10 +322,10 @@ export class RaftNode {
   }
 
   /**
-   * Asks which index the state machine must have applied for a linearizable read that starts now
-   * (thesis, 6.4). The answer comes in a Ready's `readStates`, or in `droppedReads` if leadership
-   * is lost. `context` identifies the request and must be unique. With `awaitsHeartbeat` the read is lazy, and causes no messages
-   * of its own: it waits for the next heartbeats.
+   * Starts a linearizable read (Raft thesis, 6.4). `context` is a unique id for it. A later
+   * `ready()` lists the read in `readStates`, with the index that the state machine must apply
+   * before answering, or in `droppedReads` if leadership was lost. With `awaitsHeartbeat`,
+   * leadership is confirmed by the next regular heartbeats, so that no extra ones are sent.
    */
   readIndex(context: number, nowMs: number, awaitsHeartbeat = false): ReadResult {
     const core = this.#core;
@@ -337,7 +337,7 @@ export class RaftNode {
     return { ok: true };
   }
 
-  /** Appends a membership change on the leader. It is done when a Ready's `committed` has it. */
+  /** Appends a membership change on the leader. The change is complete once `ready()` reports it as committed. */
   changeMembership(change: MembershipChange, nowMs: number): MembershipResult | NotLeader {
     const core = this.#core;
     core.observe(nowMs);
@@ -498,8 +498,8 @@ export class RaftNode {
   // -------------------------------------------------------------------------------------------- Snapshots
 
   /**
-   * The metadata for a snapshot of the state machine after `index`, which must be applied.
-   * Undefined if no snapshot is needed, because a newer one from the leader is being written.
+   * Returns the metadata for a snapshot that covers the log up to `index`, an entry that is already
+   * applied. Returns undefined if a newer snapshot exists or is being installed.
    */
   snapshotMetadata(index: LogIndex): SnapshotMetadata | undefined {
     const core = this.#core;

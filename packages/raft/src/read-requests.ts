@@ -71,7 +71,7 @@ export class ReadRequests {
     return states;
   }
 
-  /** Drops all reads and returns their contexts. */
+  /** Cancels all pending linearizable reads, and returns the ids that their callers gave them. */
   drop(): number[] {
     const contexts = [...this.#contexts];
     this.#contexts.clear();

@@ -13,9 +13,9 @@ export interface HardState {
   /** The candidate that this replica voted for in `term`. */
   readonly vote: ReplicaKey | undefined;
   /**
-   * A lower bound of the commit index: all entries up to it were durable here when this was
-   * written. It is not written when only the commit index changes. After a restart the replica can
-   * apply up to it at once. If the log ends below it, the log has lost its tail.
+   * The commit index, capped at the last entry on this replica's disk. It may lag, because it is
+   * saved only along with a new term or vote. After a restart, the entries up to this index can be
+   * applied at once. A log that ends below this index has lost entries.
    */
   readonly commit: LogIndex;
 }
@@ -37,24 +37,22 @@ export interface ReadState {
 }
 
 /**
- * The effects of one step. Readies must become durable in the order of their ids, but the driver
- * may start to write one while earlier ones are still syncing. When a Ready and all earlier ones
- * are durable, call `persisted(id)` and then send `messagesAfterPersist`. A Ready without writes is
- * durable as soon as the earlier ones are.
+ * The work that Raft hands to its caller: what to write, send and apply. The writes of successive
+ * Ready objects may overlap, but must become durable in the order of their ids. Once the writes of
+ * this Ready (if any) and of all earlier ones are durable, call `persisted(id)`, and then send
+ * `messagesAfterPersist`.
  */
 export interface Ready {
   /** The sequence number of this Ready, one higher than that of the previous one. */
   readonly id: number;
 
-  /**
-   * Write and sync this before `snapshot` and `entries`: no entry may be stored without its term.
-   */
+  /** The term and vote, if changed. Sync them first, so that no stored entry is newer than the stored term. */
   readonly hardState: HardState | undefined;
 
   /**
-   * A snapshot from the leader. Write and sync it, then drop the whole stored log, which restarts
-   * after `snapshot.index`; only then write `entries`. Once it is durable, restore the state
-   * machine from it. Later Readies have no `committed` entries until then.
+   * A snapshot from the leader. Write and sync it, then delete the whole stored log, and only then
+   * write `entries`. Once the snapshot is durable, restore the state machine from it. Raft returns
+   * no further committed entries until then.
    */
   readonly snapshot: Snapshot | undefined;
 

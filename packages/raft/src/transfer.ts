@@ -12,7 +12,7 @@ export type TransferResult =
   | { readonly ok: true; readonly to: BrokerId }
   | { readonly ok: false; readonly problem: string };
 
-/** Without `to`, the most up-to-date voter is chosen. A new target replaces the previous one. */
+/** Starts handing leadership to `to`, by default the most up-to-date voter. Replaces any transfer to another node. */
 export function startTransfer(
   core: Core,
   role: LeaderRole,

@@ -75,7 +75,7 @@ const NATIVE_COPY_FROM = 24;
 const lengthSize = (length: number): number =>
   length < 64 ? 1 : length < 8192 ? 2 : varintSize(length);
 
-/** A batch's base timestamp is that of its first record, or 0 if that is below -1, the header's minimum. */
+/** Returns the base timestamp for a batch's first record. A header allows nothing below -1, so such times get 0. */
 const baseFor = (firstMs: number): number => (firstMs < NO_TIMESTAMP ? 0 : firstMs);
 
 export class BatchBuilder {

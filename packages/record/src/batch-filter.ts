@@ -4,7 +4,7 @@
  */
 import type { BatchHeader } from './batch-header.ts';
 
-/** All batches of this producer between the two offsets are aborted. */
+/** The offset range of an aborted transaction. Only the batches of its producer in that range are aborted. */
 export interface AbortedTransaction {
   readonly producerId: number;
   /** The offset of the transaction's first record in the partition. */
@@ -35,7 +35,7 @@ export class BatchFilter {
     return !batch.isControl && !this.isAborted(batch);
   }
 
-  /** Whether the batch belongs to one of the aborted transactions. Their markers do too. */
+  /** Whether the batch has records of an aborted transaction, or is the abort marker of one. */
   isAborted({ isTransactional, producerId, baseOffset }: Batch): boolean {
     const aborted = isTransactional ? this.#byProducer.get(producerId) : undefined;
     if (aborted === undefined) return false;

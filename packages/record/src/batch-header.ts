@@ -179,7 +179,7 @@ export const tooSmall = (batchLength: number): BatchError =>
     `the length field is ${batchLength}, the minimum is ${BATCH_OVERHEAD - LOG_OVERHEAD}`,
   );
 
-/** Whether a stored batch header may have this timestamp. Existing Relevo versions treat others as corruption. */
+/** Whether the value is valid as the base or maximum timestamp of a stored batch. */
 export const isHeaderTimestamp = (value: number): boolean =>
   value >= NO_TIMESTAMP && value <= TIMESTAMP_MAX_MS;
 
@@ -214,7 +214,7 @@ export function patchBatch(
   setInt32(bytes, at + LEADER_EPOCH_AT, fields.leaderEpoch);
 }
 
-/** Sets the maximum of the records' create times, and updates the CRC. */
+/** Sets the batch's `maxTimestamp`, sets its timestamp type to CreateTime, and updates the CRC. */
 export function patchMaxTimestamp(
   bytes: Uint8Array,
   at: number,
@@ -263,10 +263,7 @@ export function writeCrc(bytes: Uint8Array, at: number, size: number, crc32c: Cr
   setInt32(bytes, at + CRC_AT, crc32c(bytes.subarray(at + ATTRIBUTES_AT, at + size)));
 }
 
-/**
- * Whether `sequence` comes before `other`. Sequences wrap after 2^31-1, so it must be less than
- * half the range away.
- */
+/** Whether `sequence` comes before `other`, allowing for wrap-around: 2^31-1 comes before 0. */
 export function isSequenceBefore(sequence: number, other: number): boolean {
   const distance = (other - sequence + SEQUENCE_MAX + 1) % (SEQUENCE_MAX + 1);
   return distance > 0 && distance <= SEQUENCE_MAX / 2;

@@ -43,7 +43,7 @@ export interface CompressionCodecs {
   ): Promise<Uint8Array>;
 }
 
-/** Why compressed records must not be stored unchanged, although this broker can decompress them. */
+/** A property of compressed data that this broker can handle, but that some clients could not read. */
 export type StreamProblem =
   /** The LZ4 frame has blocks that depend on earlier ones, which Kafka's Java client cannot read. */
   | 'linkedBlocks'

@@ -5,7 +5,10 @@ import { DELIVER_AT_AHEAD_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue
 export const DELIVER_AT_NAME: Uint8Array = utf8Encode(DELIVER_AT_HEADER);
 const DIGIT_ZERO = 0x30;
 
-/** Ms since 1970; 0 for an empty value; NaN if it is not a whole decimal number. */
+/**
+ * Parses the header `relevo-deliver-at` as ms since 1970. Returns 0 if it is empty, and NaN unless
+ * it is all digits.
+ */
 export function readDeliverAt(value: Uint8Array | null): number {
   let ms = 0;
   for (const byte of value ?? []) {

@@ -42,7 +42,7 @@ export interface SentBatch extends Pick<ReceiptClaim, 'topic' | 'topicId' | 'par
 interface Acknowledgement {
   readonly baseOffset: number;
   readonly leaderEpoch: number;
-  /** -1: the leader has not changed the timestamps. */
+  /** The timestamp that the leader gave the records, or -1 if the topic does not use LogAppendTime. */
   readonly logAppendTimeMs: number;
 }
 

@@ -46,7 +46,7 @@ export interface BatchLimits {
   readonly needsKeys?: boolean;
   /** The time now, to check `relevo-deliver-at` headers. Default: they are not checked. */
   readonly wallMs?: number;
-  /** The earliest create time, besides -1, that a producer's batch may have. Default: any that can be stored. */
+  /** The earliest record timestamp that a producer may send; -1 (none) is always allowed. Default: no extra limit. */
   readonly earliestMs?: number;
   readonly latestMs?: number;
   /** Set if the leader's time replaces the create times. Then these may have any value. */
@@ -58,7 +58,7 @@ export interface CheckedHeader extends BatchHeader {
   readonly newBaseTimestamp?: number;
 }
 
-/** No size limit except the range of the length field. */
+/** Limits that accept any valid stored batch, whatever its size, and even if compaction has removed records. */
 export const ANY_BATCH: BatchLimits = { maxBytes: 2 ** 31 - 1, records: 'thinned' };
 
 /**
@@ -66,8 +66,8 @@ export const ANY_BATCH: BatchLimits = { maxBytes: 2 ** 31 - 1, records: 'thinned
  * uncompressed batches each record is checked too: lengths, counts, offset deltas and timestamps.
  * Compressed records are checked by DecompressedCheck. Throws a BatchError.
  *
- * The maximum timestamp in the header of a `whole` batch is not trusted, but set from its records,
- * as in Kafka: many producers send -1, or that of the last record.
+ * In a batch from a producer, the header's maximum timestamp is recomputed from the records, as in
+ * Kafka. Many producers send -1 there, or the timestamp of the last record.
  */
 export function validateBatch(
   bytes: Uint8Array,
@@ -142,7 +142,7 @@ function checkHeader(header: BatchHeader, limits: BatchLimits): void {
 
 function checkProducer(header: BatchHeader): void {
   const { producerId, producerEpoch, baseSequence, isControl, isTransactional } = header;
-  // Without a producer id, epoch and sequence are ignored: some clients send zeros there.
+  // If there is no producer id, ignore the epoch and sequence: some clients send 0 instead of -1.
   if (producerId < 0) {
     if (isTransactional) {
       throw new BatchError('BAD_SEQUENCE', 'a transactional batch has no producer id');
@@ -184,7 +184,7 @@ const nothingFound = (): Findings => ({
 
 /** The maximum number of records that an error names. A small batch can contain very many. */
 const NAMED_MAX = 1000;
-/** Larger timestamp deltas cannot be decoded exactly. */
+/** The largest timestamp delta whose zig-zag encoding fits exactly into a JavaScript number. */
 const DELTA_MAX = 2 ** 52;
 
 /**

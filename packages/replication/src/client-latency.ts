@@ -11,16 +11,14 @@ import { FLOOR_BYTES_PER_SECOND, WINDOW_MS } from './copy-pace.ts';
 
 /** Reassignments slow down when client latency exceeds its usual value by this factor. */
 const TOLERANCE = 1.5;
-/**
- * Added to every measured wait, so that differences far below this time, which are noise, do not
- * count.
- */
+/** Added to every measured latency, so that noise such as a rise from 0.1 to 0.2 ms does not count as a doubling. */
 const SLACK_MS = 1;
-/** The usual wait of clients is the geometric mean over about this many measuring windows. */
+/** The baseline of client latency is a moving geometric mean over about this many time windows. */
 const USUAL_WINDOWS = 10;
 /**
- * After a replica was copied at high speed, the average of usual client latency counts as only this
- * many samples. New samples then change it quickly, in case the load changed during the copy.
+ * The baseline of client latency is a moving average, which is frozen during a fast replica copy.
+ * Afterwards it may be outdated, so it gets the weight of only this many samples and adapts
+ * quickly.
  */
 const OUTDATED_WINDOWS = 3;
 /**
@@ -40,7 +38,7 @@ export class ClientLatency {
   #usualLog = 0;
   #learned = 0;
   #disturbedUntilMs = -Infinity;
-  /** The logarithm of the ratio of recent client waits to the usual wait. */
+  /** A moving average of log(client latency / baseline latency). At 0, clients are served as fast as usual. */
   #recentLog = 0;
 
   /** Records how long a client has waited. */
@@ -78,8 +76,9 @@ export class ClientLatency {
       this.#learned = Math.min(this.#learned + 1, USUAL_WINDOWS);
       this.#usualLog += (log - this.#usualLog) / this.#learned;
     }
-    // If there is no latency baseline yet, the clients arrived during a replica copy. Nothing shows
-    // that they would be faster without it, so their current latency serves as the baseline.
+    // There is no baseline if clients have only been seen while a replica was being copied. Then
+    // use their current latency as the baseline, because nothing shows that the copy slows them
+    // down.
     const usualLog = this.#learned === 0 ? log : this.#usualLog;
     this.#recentLog += (log - usualLog - this.#recentLog) / RECENT_WINDOWS;
   }

@@ -2,10 +2,9 @@
  * Adaptive throttling of reassignments. The *pace* is the rate at which a leader copies records to
  * the new replicas on one other broker.
  *
- * The pace applies to the backlog. Bytes that producers write to the partition meanwhile are
- * *earned*, which means that they are copied in addition to the pace: the replica receives that
- * much anyway once it is in sync. So the backlog shrinks at any pace and under any limit, however
- * high the write rate is.
+ * Only the backlog is throttled. With a pace of 10 MB/s, and producers writing 30 MB/s, the replica
+ * gets 40 MB/s. The extra 30 MB/s are called *earned*. So the backlog shrinks however high the
+ * write rate is.
  *
  * Every `WINDOW_MS`, the pace adapts to the *strain* of the source and target brokers: their
  * clients' latency divided by the tolerated latency (`ClientLatency`). A strain below 1 raises the
@@ -31,7 +30,7 @@ const START_BYTES_PER_SECOND = 16 * 2 ** 20;
  * a delay, so a larger exponent would overshoot.
  */
 const GAIN = 0.3;
-/** The largest factor by which the copy rate rises in one window. `FALL_MAX` limits its fall. */
+/** The rate at which a new replica is copied grows by at most this factor per adjustment. */
 const RISE_MAX = 1.25;
 const FALL_MAX = 0.5;
 const PROBE_INTERVAL_MS = 10_000;
@@ -41,10 +40,10 @@ const PROBE_MS = 500;
  * load.
  */
 const FORGET_MS = 5000;
-/** An unused `Budget` saves up at most the bytes that its rate allows in this time. */
+/** The capacity of a token bucket, as the time that it takes to fill at its rate. */
 const BURST_MS = 50;
 
-/** A token bucket that may go into debt, because batches are only sent whole. */
+/** A token bucket of bytes. Its balance can become negative, because a batch cannot be sent in parts. */
 export class Budget {
   bytesPerSecond: number;
   #bytes = 0;
@@ -86,10 +85,7 @@ export class CopyPace {
    */
   #hasHeldBack = false;
 
-  /**
-   * Adapts the copy rate to `strain`, which measures how much clients are slowed down. Call it
-   * before each `grant`.
-   */
+  /** Adapts the copy rate to `strain`: client latency divided by the tolerated latency. Call it before `grant`. */
   adjust(strain: number, nowMs: number, wallMs: number): void {
     const isProbing = strain > 0 && wallMs % PROBE_INTERVAL_MS < PROBE_MS;
     const elapsedMs = nowMs - this.#adjustedMs;

@@ -66,9 +66,9 @@ export function judgePosition(
 }
 
 /**
- * Checks whether a follower's log is a prefix of the leader's. If the leader has already deleted
- * all records of the follower's last epoch, the logs cannot be compared, and the result is
- * `outOfRange`. That rule is skipped for members of the ISR or ELR (`hasCommitted`).
+ * Checks whether a follower's log is a prefix of the leader's. If the leader has deleted all
+ * records of the follower's last epoch, the logs cannot be compared. The follower must then start
+ * over (`outOfRange`), unless it is in the ISR or ELR (`hasCommitted`).
  */
 export function judgeFollower(
   leader: EpochHistory,
@@ -88,8 +88,8 @@ export function truncationPoint(follower: EpochHistory & StatedPosition, leader:
     ours: follower.lastEpoch,
   });
   const own = follower.endOffsetForEpoch(leader.epoch);
-  // If the follower's log lacks the epoch that the leader has named, truncate to the end of the
-  // follower's latest epoch before it.
+  // Truncate to where the leader's reported epoch ends in the shorter of the two logs. If the
+  // follower never had that epoch, truncate to the end of its closest earlier epoch.
   const common =
     own.epoch === leader.epoch && leader.endOffset < own.endOffset
       ? leader.endOffset

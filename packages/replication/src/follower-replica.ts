@@ -42,8 +42,8 @@ export type FollowerPhase =
  * How the follower's synced log compares with the log that the leader had when it accepted the
  * follower's subscription.
  *
- *     unanswered   the leader has not accepted a subscription, or it has ended
- *     lacking      committed records are missing, or the leader is too old to say where its log ends
+ *     unanswered   the leader has not accepted a subscription, or the subscription has ended
+ *     lacking      committed records are missing, or the leader runs a version that sends no log end
  *     copying      only uncommitted records are missing
  *     caughtUp     nothing is missing
  */
@@ -68,10 +68,9 @@ export interface LeaderStatement {
   readonly diverging: EpochEnd | undefined;
   readonly hasBatches: boolean;
   /**
-   * Whether the leader's compaction may have removed something that this follower still needs: the
-   * marker of an open transaction, or the tombstone of one of its keys. This only affects a replica
-   * that a reassignment is adding and that already has records, from another leader or an earlier
-   * assignment.
+   * Whether the leader may have compacted away a transaction marker or tombstone that this follower
+   * has not fetched yet. The follower would then keep an open transaction or a deleted key forever,
+   * so it must copy the log again from the start.
    */
   readonly mayLackMarkers?: boolean;
 }
@@ -95,9 +94,9 @@ export type FollowerEffect =
    */
   | { readonly kind: 'leaderLacks'; readonly to: Offset; readonly highWatermark: Offset }
   /**
-   * The leader has records up to the high watermark and beyond, but with other epochs than this
-   * log. The epoch of a committed record never changes, so the epochs in this log are damaged. Copy
-   * the log again.
+   * This log and the leader's both have the committed offsets, but disagree on their leader epochs.
+   * The epoch of a committed record never changes, so this log counts as corrupt. Copy it again
+   * from the leader.
    */
   | { readonly kind: 'ownDamage'; readonly at: Offset; readonly highWatermark: Offset };
 
@@ -131,7 +130,7 @@ export class FollowerReplica {
   #syncedEnd: Offset;
   #deadlineMs = Infinity;
   #refusals = 0;
-  /** Whether the leader is sure to send the marker of each transaction that is open in this follower's log. */
+  /** Whether the follower has fetched from this leader or emptied its log, and so can miss no transaction marker. */
   #getsAllMarkers = false;
   /** The leader's high watermark and log end, from its answer to the last subscription. */
   #answer: { readonly highWatermark: Offset; readonly logEndOffset: Offset } | undefined;
@@ -238,7 +237,7 @@ export class FollowerReplica {
       return this.#restartAt(said.localLogStartOffset);
     this.#getsAllMarkers ||= said.hasBatches;
     this.#isLeaderConfirmed = said.isUnconfirmed !== true;
-    // A message with batches resets the retry backoff only once they are appended and synced.
+    // Reset the retry backoff. If the message has batches, that is left until they are synced.
     if (!said.hasBatches) this.#refusals = 0;
     if (this.#phase === 'subscribing') this.#follow(said);
     if (said.highWatermark > this.#leaderHighWatermark) {
@@ -267,9 +266,8 @@ export class FollowerReplica {
   }
 
   /**
-   * Call this after truncating or emptying the log as the last `FollowerEffect` requested.
-   * `endOffset` may be below the requested offset, which after an unclean election can lie in a gap
-   * left by compaction.
+   * Call it once the log has been truncated or emptied as requested. `endOffset` is the new log end
+   * offset. It can be lower than requested, if compaction has removed the batches just before that.
    */
   truncated(endOffset: Offset): FollowerEffect {
     assert(this.#phase === 'truncating', 'truncated needs phase "truncating"', {

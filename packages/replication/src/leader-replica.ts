@@ -55,9 +55,10 @@ export interface BrokerView {
   /** Whether the broker is marked as slow, so that it is kept out of the ISR where possible. Default: false. */
   readonly isDegraded?: boolean;
   /**
-   * The last time at which one of the broker's replicas subscribed to this leader or synced its
-   * first record. It shows that the broker is still starting replicas, which takes long if there
-   * are many. Default: never.
+   * When this follower broker last made progress in starting its replicas: one of them subscribed
+   * to the local broker, or synced its first record. Starting thousands of replicas takes long. So
+   * while this time is recent, the broker's still empty replicas may stay in the ISR. Default:
+   * never.
    */
   readonly tookUpMs?: number | undefined;
 }
@@ -98,14 +99,13 @@ export interface FollowerReport {
 }
 
 /**
- * What the leader has made of a follower's report of its durable log end.
+ * The result of handling a follower's report of its synced log end offset.
  *
- * `stale`: from another leader epoch or an older broker epoch; ignored.
- * `beyondEnd`: the follower claims records that this leader never had; the caller should end the
- * stream.
- * `lostRecords`: an in-sync replica has lost committed records and must leave the in-sync set.
- * `held`: the high watermark did not change.
- * `advanced`: the high watermark advanced.
+ *     stale         ignored, because it has another leader epoch or an older broker epoch
+ *     beyondEnd     the offset is beyond the leader's log end; the caller should end the stream
+ *     lostRecords   the follower has lost committed records, and must leave the ISR
+ *     held          accepted, and the high watermark is unchanged
+ *     advanced      accepted, and the high watermark has advanced
  */
 export type ReportVerdict = 'stale' | 'beyondEnd' | 'lostRecords' | 'held' | 'advanced';
 
@@ -122,10 +122,9 @@ export interface IsrProposal {
   readonly joining: readonly BrokerId[];
   readonly leaving: readonly BrokerId[];
   /**
-   * Tells the controller not to complete the reassignment yet. An in-sync replica that it would
-   * remove has not reported to this leader, and may believe that it still leads. Records committed
-   * without that replica would make the log end that it tells clients stale, which invariant P7
-   * forbids.
+   * Tells the controller not to complete the reassignment yet. A replica that would be removed has
+   * not contacted this leader, and may believe that it is still the leader. If records were
+   * committed without that replica, it would give clients an outdated end offset (invariant P7).
    */
   readonly keepsMove?: boolean;
 }
@@ -139,7 +138,7 @@ export type IsrOutcome =
     }
   /** The controller has not applied the proposal, and will not. */
   | { readonly kind: 'refused' }
-  /** The controller refused this ISR change, but an earlier, unanswered attempt may still be applied. */
+  /** The controller refused a retry of this ISR change, but may still apply the first, unanswered request. */
   | { readonly kind: 'doubtful' }
   /** The request got no answer, or had a stale partition epoch. A metadata update will show the actual ISR. */
   | { readonly kind: 'unknown' };
@@ -151,12 +150,12 @@ const NO_REPORT = -1;
  * keep each other busy.
  */
 export const PROPOSAL_PAUSE_MS = 250;
-/** How long a fenced or newly registered in-sync replica may take to report its position. */
+/** How long a follower whose broker was fenced or has restarted may take to catch up before it leaves the ISR. */
 export const RESTART_GRACE_MS = 1_000;
 
 /**
- * An empty follower whose broker is still starting other replicas stays in the in-sync set for at
- * most this many times `replicaLagMs`.
+ * A broker may take long to start all its replicas. Meanwhile, a follower on it that has no records
+ * yet may stay in the ISR for up to this many times the usual lag limit.
  */
 const TAKING_UP_LAGS_MAX = 12;
 
@@ -170,13 +169,13 @@ interface Follower {
   syncedEnd: number;
   /** The last time at which the follower had everything that the leader had. */
   lastCaughtUpMs: number;
-  /** The follower has announced that it no longer copies, and has not reported since. */
+  /** Whether the follower has told the leader that it stopped replicating. Its next progress report resets this. */
   hasLeft: boolean;
   /** When the follower's broker was first seen as fenced; undefined if it is not fenced. */
   awaySinceMs: number | undefined;
   /**
-   * The leader's log end at the time `markMs`. A lagging follower that reaches this offset counts
-   * as caught up as of that time.
+   * A sample of the leader's log end offset, taken at `markMs`. If the follower reaches an offset
+   * that was sampled two seconds ago, it is at most two seconds behind.
    */
   markOffset: number;
   markMs: number;
@@ -199,10 +198,7 @@ export class LeaderReplica {
   #offline: readonly BrokerId[];
   #move: PartitionState['move'];
   #pending: IsrProposal | undefined;
-  /**
-   * The brokers named in earlier ISR proposals that the controller may still apply at this
-   * partition epoch.
-   */
+  /** The members of ISRs that this leader proposed without getting an answer. The controller may still apply them. */
   readonly #doubtful = new Set<BrokerId>();
   #minIsr: number;
   #racks: RackRule | undefined;
@@ -270,7 +266,7 @@ export class LeaderReplica {
   get racks(): RackRule | undefined {
     return this.#racks;
   }
-  /** Whether these replicas alone could acknowledge records. */
+  /** Whether an ISR of just these replicas would satisfy `min.insync.replicas` and `min.insync.racks`. */
   areEnough(ids: readonly BrokerId[]): boolean {
     return isEnoughInSync(ids, Math.max(1, this.minIsr), this.#racks);
   }
@@ -295,16 +291,16 @@ export class LeaderReplica {
   }
 
   /**
-   * Whether an unanswered ISR proposal may have completed a reassignment that removes this broker
-   * from the partition. If so, a new leader may already be committing records, even while this
-   * broker's lease is still valid.
+   * Whether this broker may have lost the partition without knowing it. An ISR proposal can
+   * complete a reassignment that removes this broker. Until the controller answers, another leader
+   * may therefore already be committing records.
    */
   get #mayBeRemoved(): boolean {
     const isOpen = this.#pending !== undefined || this.#doubtful.size > 0;
     return isOpen && this.#move?.to.includes(this.#options.localId) === false;
   }
 
-  /** The other replicas that should have all acknowledged records: in sync, or eligible leaders. */
+  /** The members of the ISR and the eligible leader replicas (ELR), except this leader. */
   get peers(): readonly BrokerId[] {
     return [...this.#isr, ...this.#elr].filter((id) => id !== this.#options.localId);
   }
@@ -427,10 +423,10 @@ export class LeaderReplica {
   }
 
   /**
-   * Returns the ISR change to propose to the controller, or undefined if none is needed or one is
-   * pending. The proposal is pending until `isrOutcome` or `applyState` ends it. If `admits` is
-   * `peers`, only eligible leader replicas may join. With `awaitsHandOver`, even an unchanged ISR
-   * is proposed, because a reassignment needs a proposal from this leader to complete.
+   * Returns the ISR change to propose to the controller, or undefined if none is needed or an
+   * earlier one is still pending. If `admits` is `peers`, only eligible leader replicas may join.
+   * Set `awaitsHandOver` if a reassignment needs a proposal from this leader to complete. Then even
+   * an unchanged ISR is proposed.
    */
   proposeIsr(
     brokers: BrokerViews,
@@ -479,9 +475,9 @@ export class LeaderReplica {
   }
 
   /**
-   * Keeps followers on degraded brokers out of the ISR if enough other replicas are in sync, by
-   * editing `joining` and `leaving`. Targets of a reassignment are exempt, because it waits for
-   * them to join.
+   * Edits a planned ISR change (`joining`, `leaving`) to keep followers on slow brokers out of the
+   * ISR, if enough other replicas are in sync. The target replicas of a reassignment are exempt,
+   * because the reassignment cannot finish until they are in the ISR.
    */
   #spareDegraded(brokers: BrokerViews, joining: BrokerId[], leaving: BrokerId[]): void {
     for (const { brokerId, inSync } of this.#followers) {
@@ -498,9 +494,9 @@ export class LeaderReplica {
       const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
       if (!canSpare) continue;
       if (!inSync) joining.splice(joining.indexOf(brokerId), 1);
-      // Shrink the ISR only once all its members have reported in this epoch. A silent one may be
-      // the old leader, and would serve a stale log end if records were committed without it
-      // (invariant P7).
+      // Remove the follower only once all ISR members have contacted this leader. One that has not
+      // may believe that it is still the leader. If records were committed without it, it would
+      // give clients an outdated end offset (invariant P7).
       else if (this.hasHeardInSync) leaving.push(brokerId);
     }
   }
@@ -519,7 +515,8 @@ export class LeaderReplica {
     if (outcome.kind === 'accepted') {
       return this.#commit(outcome, nowMs);
     }
-    // A late answer must not end a newer proposal.
+    // Keep waiting if the outcome is unknown, or if this is a late answer to an earlier ISR
+    // proposal.
     if (outcome.kind === 'unknown' || this.#pending !== proposal) return false;
     if (outcome.kind === 'doubtful') {
       for (const { brokerId } of proposal.isr) this.#doubtful.add(brokerId);
@@ -530,10 +527,7 @@ export class LeaderReplica {
     return this.#advance();
   }
 
-  /**
-   * Applies a new image of the same leader epoch or new settings. Returns true if the high
-   * watermark advanced.
-   */
+  /** Applies changed metadata or settings within this leader epoch. Returns true if the high watermark advanced. */
   applyState(state: PartitionState, minIsr: number, nowMs: number, racks?: RackRule): boolean {
     assert(state.leaderEpoch === this.leaderEpoch, 'a new leader epoch needs a new LeaderReplica', {
       is: this.leaderEpoch,
@@ -552,15 +546,12 @@ export class LeaderReplica {
     return this.#commit(state, nowMs) || this.#advance();
   }
 
-  /**
-   * Recomputes the high watermark after the `isHeld` option has stopped freezing it. Returns true
-   * if the high watermark advanced.
-   */
+  /** Call it when the high watermark is no longer frozen by `options.isHeld`. Returns true if it then advances. */
   released(): boolean {
     return this.#advance();
   }
 
-  /** When `proposeIsr` may have something to propose; Infinity if nothing is expected. */
+  /** The time at which the ISR must next be checked, for example for a lagging follower; Infinity for never. */
   nextDeadlineMs(): number {
     let next = this.#doubtful.size > 0 || this.isMoving ? this.#proposeNotBeforeMs : Infinity;
     for (const follower of this.#followers) {
@@ -570,7 +561,7 @@ export class LeaderReplica {
     return next;
   }
 
-  /** Whether all records are committed, and nothing changes until the next append or message. */
+  /** Whether the partition is idle: all records are committed, and no ISR change is pending or expected. */
   get isAtRest(): boolean {
     const isCommitted = this.hasEnoughInSync && this.#highWatermark === this.#logEnd;
     return isCommitted && this.#pending === undefined && this.nextDeadlineMs() === Infinity;
@@ -655,9 +646,9 @@ export class LeaderReplica {
   }
 
   /**
-   * Whether a follower may join the ISR. It must have synced up to the high watermark and the start
-   * of this leader epoch, must not be offline, and its broker must be unfenced with the broker
-   * epoch under which it has reported.
+   * Whether a follower may join the ISR. It must have synced up to both the high watermark and the
+   * start of this leader epoch, and must not be offline. Its broker must not be fenced, and must
+   * not have registered again since the follower's last report.
    */
   #mayJoin(follower: Follower, brokers: BrokerViews): boolean {
     if (follower.syncedEnd < Math.max(this.#highWatermark, this.epochStartOffset)) return false;

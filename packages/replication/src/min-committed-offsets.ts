@@ -21,9 +21,9 @@ export interface GroupMinOffset {
 /** A broker's report of the lowest offset that the groups it coordinates have committed in one partition. */
 export interface MinOffsetReport {
   readonly brokerEpoch: BrokerEpoch;
-  /** Rises with each report under this broker epoch. */
+  /** Numbers the reports within one broker epoch, so that a delayed report cannot replace a newer one. */
   readonly sequence: number;
-  /** The coordinators that the report includes: partitions of the offsets topic, with their leader epochs. */
+  /** The partitions of the offsets topic whose groups this report covers, each mapped to its leader epoch. */
   readonly coordinators: ReadonlyMap<number, LeaderEpoch>;
   /**
    * The lowest offset that the broker's groups have committed in the partition; undefined if none

@@ -53,34 +53,31 @@ type Completeness =
    */
   | { readonly kind: 'unverified' }
   /**
-   * The replica has become leader, and checks that its log is complete by comparing it with those
-   * of its peers (the other members of the ISR and ELR) as they connect. It does not report its log
-   * end offset yet. While it waits for peers, it does nothing that could make a loss of records
-   * permanent: it does not append, admits only peers to the ISR, and truncates no follower with a
-   * longer log. It waits for ISR members until they leave the ISR, and for ELR members until
-   * `untilMs`.
+   * The replica has become leader, and checks whether it has lost records: it waits for the other
+   * members of the ISR and ELR to connect, and compares their logs with its own. During the wait,
+   * it avoids anything that could make a loss permanent. It does not append, lets only ELR members
+   * join the ISR, and truncates no longer log. It waits for an ISR member until that member leaves
+   * the ISR, and for ELR members until a timeout.
    */
   | Verifying
   /** The log is known to have lost no acknowledged records, so the replica may lead and serve as usual. */
   | { readonly kind: 'verified' }
   /**
-   * Recovery has removed a partly written end of the log. A disk that loses sectors leaves the same
-   * traces as a power cut, so the log may lack synced records. The replica may follow, but may not
-   * lead while another member of the ISR or ELR may have more records. A mark on disk keeps this
-   * state across restarts.
+   * Crash recovery has cut invalid data off the end of the log. That was probably an unsynced
+   * write, but a faulty disk may also have lost acknowledged records. So the replica may follow,
+   * but may not lead while another member of the ISR or ELR may have more records. This state is
+   * saved on disk, and survives restarts.
    */
   | ({ readonly kind: 'truncated' } & Ineligible)
   /**
-   * The replica has resigned as leader because the broker `longer` has more records. It may follow
-   * but not lead, as in the state `truncated`. To give `longer` time to take over, it stays
-   * ineligible until `untilMs` even if all other candidates are offline, or if it follows a leader
-   * whose log may be incomplete too.
+   * The replica has resigned as leader, because the broker `longer` has more records. It may
+   * follow, but not lead. Until `untilMs`, that holds even if no other replica is available to
+   * lead, so that the broker with more records has time to take over.
    */
   | ({ readonly kind: 'behind'; readonly longer: BrokerId; readonly untilMs: number } & Ineligible)
   /**
-   * The log was truncated, and has since caught up with a leader that is known to have all
-   * acknowledged records. The replica may not lead until the on-disk note of the truncation is
-   * removed. It then goes straight to the state `verified`.
+   * The replica may have lost records, but has since caught up with a leader that has all
+   * acknowledged records. It may lead again once its log is no longer marked as truncated on disk.
    */
   | ({ readonly kind: 'restored' } & Ineligible);
 
@@ -146,7 +143,7 @@ export interface Situation {
   readonly uncleanAllowed: boolean;
   /** Whether the broker is neither fenced nor shutting down. */
   readonly isLive: (broker: BrokerId) => boolean;
-  /** How far this replica has caught up with the leader in `placement`. */
+  /** How far this replica has caught up with the partition's current leader. */
   readonly progress: FollowerProgress;
   readonly nowMs: number;
 }
@@ -171,9 +168,10 @@ export type SubscriptionEffect =
    */
   | { readonly kind: 'refuse' }
   /**
-   * The follower has more records than this leader: stop leading, truncate the log, and tell the
-   * controller. What was appended after `truncateTo` is not committed, and would make this log look
-   * longer than the follower's.
+   * The follower has records that this leader lacks. Resign, tell the controller, and truncate to
+   * `truncateTo`, where the log ended when this replica became leader. The later records are
+   * uncommitted, and their newer epoch would make this log look more up to date than the
+   * follower's.
    */
   | { readonly kind: 'resign'; readonly truncateTo: Offset };
 
@@ -194,10 +192,7 @@ export interface Report {
  * stopped waiting, although some of those replicas are still unreachable.
  */
 export type WaitNews = 'extended' | 'over';
-/**
- * The role in which a replica with a damaged log must stay in use, because no other replica can
- * replace it; `none` if it can go offline.
- */
+/** Whether the partition still needs a damaged replica as its leader, as a follower, or not at all. */
 export type Need = 'leads' | 'follows' | 'none';
 
 type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
@@ -208,8 +203,9 @@ type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
  */
 const PEER_WAIT_MS = 10_000;
 /**
- * How long a new leader waits to compare logs with the eligible leader replicas, if both it and a
- * follower had shut down cleanly. It is long enough for brokers that are started together.
+ * A new leader waits for the eligible leader replicas, to check that none has a longer log. If both
+ * the leader and a follower were shut down cleanly, data loss is unlikely, and it waits only this
+ * long. That is enough for brokers that are started together.
  */
 const CLEAN_WAIT_MS = 1_000;
 /**
@@ -217,9 +213,9 @@ const CLEAN_WAIT_MS = 1_000;
  */
 const TAKE_OVER_MS = 10_000;
 /**
- * A leader that has resigned waits for the replica with the longer log to take over, for
- * `TAKE_OVER_MS` plus this many network round trips. Other replicas with short logs may be elected
- * and resign first, which takes about six round trips each.
+ * A leader that has resigned because it lacks records waits for the replica that has them to take
+ * over. The wait is extended by this many network round trips, because other replicas that lack the
+ * records may be elected first. Each takes about six round trips to resign.
  */
 const TAKE_OVER_ROUND_TRIPS = 21;
 
@@ -229,8 +225,8 @@ const USABLE: Condition = { kind: 'usable' };
 const COMPARE: SubscriptionEffect = { kind: 'compare' };
 
 const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
-  // The leader has not answered yet, and its log may turn out to be damaged. So this follower stays
-  // in the ISR or ELR for now.
+  // This follower may lack records, but so may the leader, which has not answered yet. So the
+  // follower stays in the ISR or ELR for now.
   unanswered: 'waits',
   lacking: 'leaves',
   // The follower lacks only uncommitted records. It stays in the ISR or ELR while it catches up, so
@@ -266,10 +262,7 @@ export class ReplicaState {
   get mayLead(): boolean {
     return this.#condition.kind !== 'offline' && !isIneligible(this.#completeness);
   }
-  /**
-   * Whether the log is known to have lost no acknowledged records. Only then may a leader report
-   * its log end offset. A follower that reaches that offset knows that its own log is complete too.
-   */
+  /** Whether this replica's log is known to have lost no acknowledged records. */
   get isVerified(): boolean {
     return this.#completeness.kind === 'verified';
   }
@@ -282,9 +275,9 @@ export class ReplicaState {
     return this.#hadCleanEnd;
   }
   /**
-   * Whether a clean shutdown may record this log's end offset as trustworthy. The log must be
-   * verified as complete, or have matched the offset recorded by the previous shutdown. Any other
-   * log may already lack records.
+   * Whether to record this log's end offset in the clean-shutdown file, as evidence that it has
+   * lost no records. The log must be undamaged. It must also have been verified against other
+   * replicas, or have had, at start-up, the end offset that the previous shutdown recorded.
    */
   get endsCleanly(): boolean {
     return this.#condition.kind === 'usable' && (this.isVerified || this.#hadCleanEnd);
@@ -300,9 +293,9 @@ export class ReplicaState {
   }
 
   /**
-   * Which followers this leader lets join the ISR. While a new leader waits to compare logs with
-   * the eligible leader replicas (`peers`), only those may join. Otherwise outdated followers could
-   * fill the ISR, and the peers would lose their eligibility.
+   * Which followers may join the ISR. While a new leader is checking whether it has lost records,
+   * only eligible leader replicas may (`peers`). If others filled the ISR, the ELR would be
+   * cleared, and a replica that still has the lost records could no longer be elected.
    */
   admits(nowMs: number): 'any' | 'peers' {
     return this.#waitsForPeers(nowMs) ? 'peers' : 'any';
@@ -318,9 +311,9 @@ export class ReplicaState {
     if (step === 'waits') return undefined;
     if (step !== 'eligible') return { offline: step === 'ineligible', mayLack: true };
     const { isr, elr, leader, offline: reported } = situation.placement;
-    // A replica that was reported as ineligible to lead stays in the ISR or ELR. If its log fails
-    // later, report it again so that the controller removes it from these sets. Only then can the
-    // log be copied anew from the leader.
+    // A replica can be listed as offline and still be in the ISR or ELR, if it was only barred from
+    // leading. If its log then fails, report it again, so that the controller removes it from the
+    // ISR and ELR. Only then can the log be copied anew from the leader.
     const mustLeave = offline && leader !== NO_BROKER && [...isr, ...elr].includes(this.#localId);
     const isKnown = reported.includes(this.#localId) === offline && !mustLeave;
     return isKnown ? undefined : { offline, mayLack: false };
@@ -376,7 +369,7 @@ export class ReplicaState {
     return true;
   }
 
-  /** Records that the damaged replica stays in use. Returns true only the first time. */
+  /** Records that the damaged replica stays online, since no other can replace it. Returns true the first time. */
   keptInUse(): boolean {
     if (this.#condition.kind !== 'usable') return false;
     this.#condition = { kind: 'needed' };
@@ -396,8 +389,8 @@ export class ReplicaState {
   // --------------------------------------------------------------------------- events as leader
 
   /**
-   * Call this when the replica becomes leader. `end`: where its records end. `acceptsLoss`: an
-   * operator has declared this log complete.
+   * Call it when the replica becomes leader. `end` has its log end offset and last epoch.
+   * `acceptsLoss` is true if an operator has accepted that the log may lack records.
    */
   beganToLead(leader: Leadership, end: StatedPosition, acceptsLoss: boolean, nowMs: number): void {
     const { kind } = this.#completeness;
@@ -437,8 +430,8 @@ export class ReplicaState {
       if (!uncleanAllowed && !areBothClean) state.untilMs = nowMs + PEER_WAIT_MS;
       return { kind: 'refuse' };
     }
-    // A follower cannot have records of this epoch or a later one that the leader lacks. If it
-    // reports such an epoch, its log is corrupt, so the leader does not resign in its favour.
+    // Only this leader writes records of the current epoch. A follower that claims to be ahead in
+    // this epoch or a later one must have a corrupt log, so do not resign in its favour.
     if (position.lastEpoch >= leader.leaderEpoch) return COMPARE;
     const untilMs = nowMs + this.#takeOverMs;
     this.#hadCleanEnd = false;
@@ -447,9 +440,9 @@ export class ReplicaState {
   }
 
   /**
-   * Call this when a follower was accepted, or the ISR or ELR has changed. Returns true if this new
-   * leader has now heard from all other members of both sets, which verifies that its log lacks no
-   * acknowledged records.
+   * Call it when a follower has subscribed, or the ISR or ELR has changed. Returns true if this new
+   * leader has now compared its log with those of all ISR and ELR members, and so knows that it has
+   * lost no acknowledged records.
    */
   peersChanged(): boolean {
     const state = this.#completeness;
@@ -459,9 +452,9 @@ export class ReplicaState {
   }
 
   /**
-   * Call this when a record of this leader's own epoch is committed. The leader's log then counts
-   * as complete: all electable replicas have replicated from it, so none has acknowledged records
-   * that it lacks.
+   * Call it when a record of this leader's own epoch is committed. All electable replicas then have
+   * a copy of the leader's log, so the leader stops checking whether they have records that it
+   * lost.
    */
   committed(): void {
     const { kind } = this.#completeness;
@@ -501,7 +494,7 @@ export class ReplicaState {
     else this.#completeness = { kind: isProven ? 'restored' : 'truncated', shorter: undefined };
   }
 
-  /** The leader has resigned because this replica has more records. */
+  /** Call it when the broker `leader` has resigned as leader because this replica has more records. */
   leaderIsBehind(leader: BrokerId): void {
     if (isIneligible(this.#completeness)) this.#completeness.shorter = leader;
   }
@@ -514,19 +507,18 @@ export class ReplicaState {
   }
 
   /**
-   * Decides what a replica does next if its log was truncated and may lack acknowledged records. In
-   * the table, "the sets" are the ISR and ELR, and "peers" are their other members. Peers may have
-   * the missing records, and would lose them by following this replica. If all brokers lose power,
-   * every log may be truncated; then the last broker to return leads.
+   * Decides whether a replica that may have lost acknowledged records may lead again. Its peers, the
+   * other members of the ISR and ELR, may have those records, and would truncate them if they
+   * followed this replica. The first matching row applies:
    *
-   *     it is in neither set, or has no peers   eligible: it catches up, or nobody has more
-   *     a peer has more, and a third one leads  does not return: short logs would take turns for ever
-   *     another replica leads                   see STEPS_OF_FOLLOWER
-   *     a peer is known to have more            as in the last two rows
-   *     a peer is known to have less            eligible: only one of two disks has lost records
-   *     all peers are offline                   reports itself available; eligible once elected
-   *     unclean elections are allowed           leaves the sets, and may be elected uncleanly
-   *     otherwise                               ineligible: reported offline, but stays in the sets
+   *     it is not in the ISR or ELR, or has no peers   may lead, if elected
+   *     a peer has more records, but another leads     waits for that peer, even when caught up
+   *     another replica leads                          depends on its progress: STEPS_OF_FOLLOWER
+   *     a peer is known to have more records           the last two rows decide
+   *     a peer is known to have fewer records          may lead
+   *     all peers are offline, as after a power cut    reports itself online, and leads if elected
+   *     unclean elections are allowed                  leaves the ISR and ELR
+   *     otherwise                                      reports itself offline, but stays in the ISR or ELR
    */
   #step({ placement, progress, uncleanAllowed, nowMs }: Situation): Step {
     const state = this.#completeness;

@@ -36,10 +36,7 @@ import { int16At, setInt16, setInt32, setInt64 } from '@relevo/record/ints';
 import { RecordCursor } from '@relevo/record/records';
 import type { OffsetMap } from './offset-map.ts';
 
-/**
- * Records handled between two pauses. That takes a fraction of a millisecond, but twenty times as
- * long before V8 has compiled the code.
- */
+/** Compaction yields after this many records, so that a large batch does not block the event loop. */
 export const RECORDS_PER_STEP = 250;
 
 /** A long computation that yields now and then, so that the caller can let the event loop run. */
@@ -54,7 +51,7 @@ export interface OpenedBatch {
 
 export interface CompactionRules {
   readonly map: OffsetMap;
-  /** The first offset of the not yet compacted records, whose keys this compaction pass has collected. */
+  /** The offset at which the not yet compacted part of the log starts. */
   readonly from: number;
   /** The offset after the last record whose key is in `map`. It may be within a batch. */
   readonly upTo: number;
@@ -171,9 +168,10 @@ export function* compactRecords(
 }
 
 /**
- * Compacts a marker whose transaction has no batches left: it expires like a tombstone. It stays
- * while `isListed`, that is, while the index of aborted transactions has it, because Kafka's
- * consumers need the marker to see where that transaction ends.
+ * Compacts a commit or abort marker after all batches of its transaction were removed. Like a
+ * tombstone, the marker is then kept for `delete.retention.ms`. It is kept longer while the index
+ * of aborted transactions lists its transaction (`isListed`), because Kafka's consumers need the
+ * marker to see where the aborted records end.
  */
 export function* compactMarker(
   batch: OpenedBatch,
@@ -235,8 +233,8 @@ function copyRuns(from: Uint8Array, runs: readonly number[], to: Uint8Array): vo
 }
 
 /**
- * Encodes the records within `runs` (pairs of start and end position) with timestamps relative to
- * `baseTimestamp`. The result begins with space for a header, like `SomeRecords.batch`.
+ * Re-encodes a batch's records with timestamps relative to `baseTimestamp`. `runs` has the byte
+ * ranges of the records to include: start, end, start, end, … The result has room for a header.
  */
 export function* withBaseTimestamp(
   batch: OpenedBatch,

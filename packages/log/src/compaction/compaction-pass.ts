@@ -1,7 +1,6 @@
 /**
- * One pass of compaction over a log (`log-compaction.ts`), in small pieces: the caller pauses between
- * them, to let the event loop turn and to limit the rate. Between two pieces it computes for a few
- * milliseconds at most.
+ * One compaction run over a log. It yields every few milliseconds, so that the caller can throttle
+ * it and let the event loop run. `log-compaction.ts` describes the algorithm.
  */
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -65,7 +64,7 @@ export interface CompactionHost extends ScrubHost {
   roll(): void;
   /** Tells the log that compaction has replaced segments, so that reads in progress start again. */
   replaced(): void;
-  /** Forgets the aborted transactions below `offset`; see `LogCheckpoints`. */
+  /** Trims the index of aborted transactions, once compaction has removed the aborted records below `offset`. */
   dropAbortedBelow(offset: Offset): void;
 }
 
@@ -77,9 +76,9 @@ export interface CompactionTools {
   readonly mapBytes: number;
   readonly nowMs: number;
   /**
-   * Whether expired tombstones and transaction markers may be removed. False while a replica is
-   * missing: without the tombstone, that replica would never learn of the deletion, and would keep
-   * the key's older records. It could miss a marker in the same way.
+   * Whether expired tombstones and transaction markers may be removed. False while a replica is out
+   * of sync, because it may not have fetched them yet. It would then keep a deleted key, or an open
+   * transaction, forever.
    */
   readonly dropsTombstones: boolean;
 }
@@ -96,29 +95,23 @@ export type PassEnd =
    * from keys to their latest offsets ran out of space.
    */
   | { readonly kind: 'done'; readonly upTo: Offset; readonly bytes: number; readonly left: number }
-  /**
-   * Compaction has stopped because the log was truncated, closed or shortened. Segments that it had
-   * already replaced remain compacted.
-   */
+  /** Compaction stopped early, for example because the log was truncated. Finished segments stay compacted. */
   | { readonly kind: 'interrupted' }
-  /** The pass has failed. The failure itself has not changed the log. */
+  /** Compaction stopped because of an error. Segments that it had finished stay compacted. */
   | { readonly kind: 'failed'; readonly why: string };
 
 /** The callbacks through which a compaction pass hands its results to the log. */
 interface PassResults {
   /**
-   * Replaces the `old` segments with the compacted file. Returns the log's new generation (its
-   * count of truncations and compactions), or undefined if nothing was replaced.
+   * Replaces the `old` segments with the compacted file. Returns the new value of the counter that
+   * tracks the log's truncations and segment replacements, or undefined if nothing was replaced.
    */
   replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined>;
-  /**
-   * Called when the pass is complete. `horizonMs`: when the first of the remaining tombstones can
-   * go; Infinity: there are none.
-   */
+  /** Called when compaction has finished. `horizonMs` is when the next tombstone expires, or Infinity. */
   done(horizonMs: number): void;
 }
 
-/** The header-only form of a batch that compaction has emptied. A transaction marker is kept whole. */
+/** What compaction writes if it cannot drop an obsolete batch: just the header, or a whole transaction marker. */
 interface Remnant {
   readonly header: BatchHeader;
   readonly bytes: Uint8Array;
@@ -244,8 +237,8 @@ export class CompactionPass {
 
   #beginPiece(segment: Segment, piece: readonly { readonly header: BatchHeader }[]): void {
     this.#assertCurrent();
-    // If retention has deleted the segment, the transaction index no longer says which of its
-    // batches are aborted.
+    // Stop if retention has deleted the segment meanwhile. Its aborted transactions are then no
+    // longer indexed, so aborted records would be mistaken for committed ones.
     if (segment.isRemoved) throw new Interruption();
     this.#transactions.prepare(piece);
   }
@@ -274,8 +267,9 @@ export class CompactionPass {
               const work = noteKeys(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
-              // The key map has no room for all keys of this batch, so compact only up to the
-              // previous batch. If there is none, compact up to the first record that did not fit.
+              // The key-to-offset map filled up within this batch, so compact only up to the
+              // batch's start. If that would make no progress, compact up to the first record whose
+              // key did not fit.
               if (next.value !== undefined) return end > from ? end : next.value;
             }
             end = header.nextOffset;

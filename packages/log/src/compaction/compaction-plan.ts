@@ -20,7 +20,7 @@ export interface Dirt {
   /** Bytes that were compacted before, and bytes that were not. */
   readonly cleanBytes: number;
   readonly dirtyBytes: number;
-  /** The share of `dirtyBytes` in the clean and dirty bytes together, from 0 to 1. */
+  /** The dirty ratio: `dirtyBytes / (cleanBytes + dirtyBytes)`. */
   readonly dirtyShare: number;
   /** The timestamp of the oldest batch that has not been compacted yet; undefined if there is none. */
   readonly oldestMs: number | undefined;
@@ -72,9 +72,9 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
     (nowMs - oldestMs >= config.maxCompactionLagMs || from < limits.overdueBelow);
   const isDue = dirtyBytes > 0 && (isOverdue || dirtyShare >= config.minCleanableDirtyRatio);
   const areTombstonesDue = cleanBytes > 0 && upTo <= end && horizonMs <= nowMs;
-  // If compaction is due only to remove expired tombstones, do not compact any new records. That
-  // would start the expiry timer of the tombstones among them, which would trigger the next pass,
-  // and so on, regardless of `min.cleanable.dirty.ratio`.
+  // If the only reason to compact is that tombstones have expired, leave the uncompacted records
+  // alone. Compacting them would give their tombstones an expiry time. That expiry would cause
+  // another compaction, and so on, even though `min.cleanable.dirty.ratio` is never reached.
   if (areTombstonesDue && !isDue) upTo = from;
   return {
     from,

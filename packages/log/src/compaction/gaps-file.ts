@@ -43,9 +43,8 @@ export class GapsFile {
     if (this.reach <= offset) return;
     await this.#commit.idle();
     this.#host.health.assertOnline();
-    // The early return above must not skip a retry if writing the file fails. It tests `reach`,
-    // which is at least `statedBelow`, so keep the old offset in `statedBelow` until the write
-    // ends.
+    // Remember the offset that is still in the file until the write below has succeeded. Otherwise,
+    // after a failed write, a retry would wrongly conclude that the file is up to date.
     this.gaps.statedBelow = this.reach;
     this.gaps.limitTo(offset);
     this.#wanted = higherLimits(this.gaps, {});
@@ -82,8 +81,8 @@ export class GapsFile {
     health.assertOnline();
     await files.make('urgent');
     health.assertOnline();
-    // The checkpoint file needs the log's directory. `files.make` above gives up creating it if the
-    // log is truncated meanwhile, so create it synchronously if it is still missing.
+    // A truncation can cancel the asynchronous creation of the log's directory. The checkpoint file
+    // needs that directory, so create it synchronously if it is still missing.
     files.makeNow();
     this.#wanted = higherLimits(this.#wanted, limits);
     await this.#commit.request();

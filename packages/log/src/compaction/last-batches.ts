@@ -1,7 +1,7 @@
 /**
  * Finds the batches whose headers compaction must keep, so that the producer state can be rebuilt
- * from the log: each producer's last five batches and its last transaction marker. "Last" refers to
- * the compacted part of the log, because a truncation may remove everything after that part.
+ * from the log. These are each producer's last five batches and last transaction marker within the
+ * range being compacted. Later batches do not count, because they may still be truncated.
  */
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
@@ -15,18 +15,18 @@ type Batch = Pick<BatchHeader, 'producerId' | 'isControl' | 'lastOffset' | 'base
 export class LastBatches {
   readonly #producers: ProducerState;
   readonly #end: Offset;
-  /** For each producer, the last offset of each of its latest batches that `note` has seen. */
+  /** For each producer, the last offsets of the five newest batches that compaction has read so far. */
   readonly #noted: Map<ProducerId, Offset[]> = new Map();
   /** For each producer, the offset of the last transaction marker that compaction has read. */
   readonly #markers: Map<ProducerId, Offset> = new Map();
 
-  /** `end` is the offset up to which the log is compacted. */
+  /** `end` is the offset up to which the current compaction run will compact the log. */
   constructor(producers: ProducerState, end: Offset) {
     this.#producers = producers;
     this.#end = end;
   }
 
-  /** Remembers the batch as its producer's latest. Call it for each newly compacted batch, in offset order. */
+  /** Tracks each producer's newest batches. Call it for each batch in the log's dirty part, in offset order. */
   note(batch: Batch): void {
     const { producerId, isControl, lastOffset } = batch;
     // Track only producers that the producer state knows. Their number is limited, which bounds the
@@ -46,7 +46,8 @@ export class LastBatches {
   has(batch: Batch): boolean {
     const { producerId, isControl, lastOffset } = batch;
     const entry = producerId === NO_PRODUCER_ID ? undefined : this.#producers.entryOf(producerId);
-    // Nothing is kept for a batch without a producer, or whose producer has expired.
+    // The batch has no producer id, or its producer has expired, so no producer state depends on
+    // it.
     if (entry === undefined) return false;
     const { batches, marker } = entry;
     const markerOffset = marker?.offset ?? 0;

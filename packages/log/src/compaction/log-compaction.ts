@@ -147,8 +147,8 @@ export class LogCompaction {
     const beginsMs = this.#host.health.reading(() => active.beginsMs(nowMs));
     if (nowMs - beginsMs < maxCompactionLagMs) return;
     this.#host.roll();
-    // Sync now: compaction waits until the new segment is synced, and there may be no further
-    // append that causes a sync. If the sync fails, the log goes offline and reports it.
+    // The old segment can be compacted only after the roll is synced. Sync now, because an idle log
+    // would not sync by itself. The error can be ignored: the log reports a failed sync itself.
     this.#host.sync().catch(() => undefined);
   }
 
@@ -167,9 +167,9 @@ export class LogCompaction {
   }
 
   /**
-   * Prepares for a truncation to `end`: finishes deleting the segments that compaction has
-   * replaced, so that their files cannot bring truncated records back. It blocks only if there are
-   * such segments, or if the truncation reaches into the compacted part. Throws a DiskError.
+   * Call it before truncating the log to `end`. If compaction has merged segments and not yet
+   * deleted their old files, deletes those files synchronously. Otherwise, a restart could load the
+   * truncated records from them. Throws a DiskError.
    */
   beforeTruncatingTo(end: Offset): void {
     const { deps, directory, durability, gapsFile } = this.#host;

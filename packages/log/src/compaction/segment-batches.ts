@@ -100,9 +100,8 @@ export class SegmentBatches {
   }
 
   /**
-   * Decompresses the batch at index `at` in the last result of `next`. The result is valid until
-   * the next call. Meanwhile the following batch is decompressed in the background. This looks only
-   * one batch ahead, because a small batch may decompress to a large size.
+   * Decompresses one of the batches that `next()` has returned; `at` is its index. The result is
+   * valid until the next call. Also starts decompressing the following batch in the background.
    */
   open(at: number): OpenedBatch | Promise<OpenedBatch> {
     const batch = defined(this.#piece[at], 'a batch of the piece');

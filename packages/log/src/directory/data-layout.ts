@@ -81,8 +81,8 @@ function movesOf(disk: Disk, root: string): Move[] {
 }
 
 /**
- * Whether the directory holds the Raft metadata log, where older versions stored it. It could also
- * be a partition of an ordinary topic that is named `__cluster_metadata`.
+ * Whether the directory `__cluster_metadata-0` holds the Raft log of an older Relevo version. Its
+ * name does not prove that, because a user's topic can be called `__cluster_metadata` too.
  */
 const isOldQuorum = (disk: Disk, directory: string): boolean =>
   disk.exists(directory) &&

@@ -33,8 +33,8 @@ export class DirectoryOffsets {
     const noted = log.checkpoint();
     this.recoveryPoints.set(name, noted.recoveryPoint);
     this.logStarts.set(name, noted.localLogStartOffset);
-    // Recovery expects all records below the stored high watermark to exist, so it must not exceed
-    // what was synced.
+    // Cap the saved high watermark at the recovery point. After a crash, recovery reports data loss
+    // if a record below the saved high watermark is missing, so all those records must be synced.
     const reported = highWatermark ?? this.highWatermarks.get(name) ?? ZERO;
     this.highWatermarks.set(name, Math.min(reported, noted.recoveryPoint) as Offset);
     return noted;

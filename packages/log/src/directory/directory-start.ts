@@ -29,7 +29,7 @@ import {
 import { identifyPartition } from '../files/partition-directory.ts';
 import type { PartitionDirectory } from '../files/partition-directory.ts';
 
-/** The data directory, and who uses it. */
+/** The path of a data directory, and the broker and cluster that want to open it. */
 export interface DirectoryOwner {
   /** The data directory, without a trailing slash. Created if missing. */
   readonly root: string;
@@ -109,9 +109,9 @@ export function findPartitions(
   summary: DirectorySummary,
   journal: JournalReader,
 ): PartitionDirectory[] {
-  // If the journal or the list of failed logs is damaged, any log may have to be recorded as
-  // failed, under its topic id. That id must be right, so read it from each log's own directory,
-  // although taking it from the broker's list of logs would be faster.
+  // Topic ids normally come from the file `durable-logs`, which is fast but may be outdated. If the
+  // journal or the file `failed-logs` is damaged, any log may have to be marked as failed. That
+  // mark works only with the right topic id, so then read each id from the log's own directory.
   const mayMarkAny = journal.isDamaged || readFailedLogs(summary.disk, summary.root) === undefined;
   const found = listPartitions(summary, (name) => mayMarkAny || journal.logs.has(name));
   for (const log of journal.logs.values()) {

@@ -71,10 +71,9 @@ export function writeFailedLogs(
 const draftPath = (root: string): string => `${root}/${FAILED_LOGS_FILE}${TEMPORARY_SUFFIX}`;
 
 /**
- * If the disk failed while the file `failed-logs` was being replaced, the new list exists only in a
- * temporary file. Returns the logs that this temporary file lists with a failed write or sync. An
- * incomplete file is ignored: it indicates a power cut, after which the page cache can no longer
- * hide a failed write.
+ * Returns the logs that `failed-logs.tmp` lists with a failed write or sync. A disk that fails a
+ * log's sync may also fail the update of `failed-logs`, so that the temporary file is the only
+ * record of the failure. An incomplete temporary file, as left by a power cut, is ignored.
  */
 function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
   const draft = disk.exists(draftPath(root)) ? readList(disk, draftPath(root)) : undefined;
@@ -278,7 +277,7 @@ export class FailedLogs {
     this.#durableChanges = this.#changes;
   }
 
-  /** Returns an I/O operation that writes `failed-logs`. Recovery runs it before it changes a log. */
+  /** Wraps the write of `failed-logs` in a `Step`, which log recovery can run synchronously or asynchronously. */
   writeStep(): Step {
     return { isShort: false, now: () => this.writeNow(), later: () => this.write() };
   }

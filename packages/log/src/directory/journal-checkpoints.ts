@@ -17,9 +17,8 @@ import type { DirectoryParts } from './directory-parts.ts';
 const PER_STEP = 5;
 const AT_ONCE = 100;
 /**
- * How many new logs per second are moved from the shared journal to their own files, if more than
- * `MANY_LOGS` are waiting and nothing is being appended. It is low to keep an idle broker's load
- * low.
+ * New logs are stored in the broker's shared journal until they get their own files. If many logs
+ * are waiting for files but no records are arriving, only this many per second get them.
  */
 const PER_IDLE_STEP = 0.25;
 const MANY_LOGS = 1_000;
@@ -128,7 +127,7 @@ export class JournalCheckpoints {
     void this.#flush([...new Set([...overdue, ...idle])], overdueBelow > 0 || isSpaceLow);
   }
 
-  /** Called each second for a log with journal entries. Returns whether to sync the log's own files now. */
+  /** Returns whether to sync a log's own files now, because the log is idle or disk space is low. */
   #visit(account: JournalAccount, isSpaceLow: boolean): boolean {
     const log = this.#parts.logs.get(account.log.name);
     if (!account.isLive || log?.isInJournal === true) {

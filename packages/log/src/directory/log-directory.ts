@@ -69,8 +69,8 @@ import type { DirectoryParts } from './directory-parts.ts';
 const NEW_LOGS_AT_A_TIME = 6;
 
 /**
- * A broker with more logs than this saves resources: it closes the files of further logs right
- * after loading them, and limits the time for writing indexes at shutdown.
+ * A broker with more logs than this treats them more sparingly. It closes each further log's files
+ * right after loading it, and it limits the time spent writing indexes at shutdown.
  */
 const FEW_LOGS = 256;
 /** How long a broker with many logs may spend writing indexes at shutdown. Missing ones are rebuilt later. */
@@ -250,8 +250,9 @@ export class LogDirectory {
   #rewriteJournalBacked(): void {
     if (this.space.isLow || this.#journal.found.size === 0) return;
     try {
-      // First save the list of logs that may have lost records. The next call copies only intact
-      // entries to a new journal file, so a later start could no longer detect the loss.
+      // First save which logs may have lost records. The evidence is the half-written entries in
+      // the old journal files. The rewrite below drops those entries, so a later start could not
+      // tell.
       this.#failedLogs.writeNow();
       this.#journal.rewriteJournalBacked();
     } catch (error) {
@@ -442,8 +443,8 @@ export class LogDirectory {
   }
 
   /**
-   * Marks the log as failed, so that it is not trusted any more. Call it if the cluster metadata
-   * say that the log is offline, but this directory has no record of that.
+   * Marks the log as failed, so that it cannot be opened. Call it if the cluster metadata lists the
+   * replica as offline but the file `failed-logs` does not: a failing disk may have lost the entry.
    */
   distrust(name: string, topicId: Uuid): void {
     const isThere =
@@ -577,8 +578,8 @@ export class LogDirectory {
   }
 
   /**
-   * Lists candidates for deletion: the directories of logs that are not open, and those set aside
-   * for an operator to inspect. To save disk reads, may skip logs whose topic `isWanted`.
+   * Lists the directories that could be deleted: those of logs that are not open, and those kept
+   * for an operator to inspect. It may omit a log if `isWanted` returns true for its topic id.
    */
   leftovers(isWanted: (topicId: Uuid) => boolean = () => false): Leftover[] {
     return this.#removal.leftovers(isWanted);

@@ -24,8 +24,8 @@ import { readTopicId } from '../files/partition-metadata.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
- * A log that exists only in the journal must be written to a directory before it can be listed as
- * unused. Each listing does that for at most this many logs.
+ * The search for unused logs sees only directories, but a new log may exist only in the shared
+ * journal. So each search first creates the directories of up to this many unwanted new logs.
  */
 const REPLAYED_PER_LISTING = 20;
 
@@ -70,9 +70,9 @@ export class LogRemoval {
 
   setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
     const { disk, durableLogs, journal, pathOf, root } = this.#parts;
-    // Do not move a directory that belongs to another topic of the same name. But if the broker's
-    // list of logs (`durableLogs`) has the expected topic id, the directory is the right one, and a
-    // different id inside it is just corrupt.
+    // Do not move a directory that belongs to another topic of the same name. It is this topic's if
+    // either the file `durable-logs` or the log's own metadata says so, because the latter may be
+    // corrupt.
     if (!durableLogs.has(name, topicId) && !this.#isOf(name, topicId)) return undefined;
     if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
     const from = pathOf(name);
@@ -109,7 +109,7 @@ export class LogRemoval {
     const { disk, root, logs, unclean, durableLogs, journal } = this.#parts;
     const path = `${root}/${directory}`;
     if ((name !== undefined && logs.has(name)) || !disk.exists(path)) return false;
-    // Since the directory was listed, a new topic with the same name may have taken it over.
+    // Check the topic id again: the topic may have been re-created since the directory was listed.
     if (name !== undefined && readTopicId(disk, path) !== topicId) return false;
     const deleted =
       name === undefined
@@ -148,9 +148,9 @@ export class LogRemoval {
     unclean.delete(name);
     if (log !== undefined) {
       logs.delete(name);
-      // At start-up, a log counts as lost if `durable-logs` lists it but it has no directory. So
-      // `log.delete` renames the directory, waits for running syncs (which could list the log
-      // again), calls `forget` to unlist the log, and only then deletes the files.
+      // The log must also be removed from the file `durable-logs`, or the next start would report
+      // it as lost. `log.delete` does that by calling `forget`. It first waits for running syncs,
+      // because a sync can add the log to that file again.
       try {
         await log.delete(forget);
       } finally {

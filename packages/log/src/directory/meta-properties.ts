@@ -19,7 +19,7 @@ export interface MetaProperties {
   readonly directoryId: Uuid;
 }
 
-/** The newest format version of a data directory. In it, synced records may exist only in the journal. */
+/** The format version of a data directory whose segments may lack records that are synced in the shared journal. */
 export const JOURNAL_LAYOUT = 3;
 export const NEW_LAYOUT = 2;
 const OLDEST_LAYOUT_VERSION = 1;

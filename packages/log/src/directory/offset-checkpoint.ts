@@ -35,7 +35,7 @@ export class OffsetCheckpoint {
   readonly #discarded: Set<string> = new Set();
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
   #changed = false;
-  /** Counts synchronous removals of partitions. A background write is abandoned if the count changes. */
+  /** Counts synchronous rewrites of the file, so that a background write can tell that its content is outdated. */
   #forgotten = 0;
 
   /** Reads the checkpoint at `path`. Ignores a damaged file. */
@@ -105,10 +105,9 @@ export class OffsetCheckpoint {
     return this.#commit.request();
   }
 
-  /** Reads the file. If it is damaged or lost, returns its path, and the next `write` replaces it. */
+  /** Returns the checkpoint file's path if the file is damaged or lost. The next `write` then repairs it. */
   check(): string | undefined {
-    // If the CRC matches, skip parsing the offsets. With many logs, that would block the event
-    // loop.
+    // A matching CRC shows that the file is intact. That saves parsing one line per log.
     const bytes = readHint(this.#disk, this.#path);
     if (bytes && isOurCheckpoint(bytes) && decodeCheckpoint(bytes)?.[0] !== undefined)
       return undefined;

@@ -22,7 +22,7 @@ import type { OffsetAge } from '../producers/producer-history.ts';
 
 const SAVES_PER_MIN_AGE = 15;
 const SAVE_INTERVAL_MAX_MS = 60_000;
-/** Producers' idle times are not saved to disk while the producer state uses less memory than this. */
+/** The file `producer-ages` is skipped while producer state takes less memory than this and none was evicted. */
 const STATE_BYTES_MIN = 256 * 1024;
 
 interface ProducerAgesDeps {

@@ -27,7 +27,7 @@ export class DirectoryNames {
   /** Counts the directory names with capital letters, keyed by lower-case name, to detect case collisions. */
   readonly #withCapitals: Map<string, number> = new Map();
   readonly #ignoresCase: boolean;
-  /** Whether any directory is named with a hash of its topic. If not, look-ups rarely need to compute one. */
+  /** Whether any directory name contains a hash of its topic name. If none does, most look-ups can skip hashing. */
   #hasDigests = false;
   #isUsualNeeded: () => boolean = () => false;
 
@@ -37,7 +37,7 @@ export class DirectoryNames {
     this.#ignoresCase = disk.exists(`${root}/${META_PROPERTIES_FILE.toUpperCase()}`);
   }
 
-  /** Returns the name of the partition's existing directory, or else the unique name that it would get now. */
+  /** Returns the name of the partition's directory. If none exists yet, returns the name to create it under. */
   of({ topic, partition }: TopicPartition): string {
     const usual = partitionDirectory(topic, partition);
     if (this.#taken.has(usual)) return usual;

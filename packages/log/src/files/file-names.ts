@@ -54,10 +54,7 @@ export const HIGH_WATERMARKS_FILE = 'replication-offset-checkpoint';
 export const LOG_STARTS_FILE = 'log-start-offset-checkpoint';
 export const EPOCH_FILE = 'leader-epoch-checkpoint';
 export const METADATA_FILE = 'partition.metadata';
-/**
- * A log's file that, after a truncation, lowers the recovery point from the data directory's
- * checkpoint; see `recovery-point.ts`.
- */
+/** The file that records a log's truncation, so that crash recovery does not mistake it for data loss. */
 export const TRUNCATION_FILE = 'truncation-checkpoint';
 export const REWIND_FILE = 'rewind-checkpoint';
 /** A log's file that says below which offset compaction may have left gaps; see `gaps.ts`. */

@@ -13,10 +13,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
 
 export const RESERVE_BYTES: number = 64 * 2 ** 20;
-/**
- * A shortage of disk space ends when this much is free above the reserve, or as much as the largest
- * rejected append needs.
- */
+/** A full disk counts as having room again once at least this much is free, besides `log.disk.reserve.bytes`. */
 export const ROOM_AGAIN_BYTES: number = 2 ** 20;
 /**
  * Advice for operators whose disk is full. It does not suggest a lower retention, which may free
@@ -28,9 +25,8 @@ export const HOW_TO_FREE_SPACE: string =
 /** On a full disk, coordinators' logs and transaction markers may use this fraction of the reserved space. */
 const USABLE_SHARE = 0.5;
 /**
- * The fraction of the reserved disk space that may be used temporarily to compact a coordinator's
- * log. It is higher than the fraction for appends (`USABLE_SHARE`), because compaction frees space
- * in the end.
+ * On a full disk, compaction of a coordinator's log may use this fraction of
+ * `log.disk.reserve.bytes`. That is more than appends may use, because compaction frees space.
  */
 const BORROWED_SHARE = 0.875;
 
@@ -95,10 +91,7 @@ export class FreeSpace implements Fullness {
     const keptBytes = (1 - USABLE_SHARE) * this.reserveBytes;
     return this.isShort && this.#freeBytes - keptBytes < ROOM_AGAIN_BYTES;
   }
-  /**
-   * Whether the disk is short of space, or less than twice the reserve is free. Data that is only
-   * kept for convenience should be deleted now, before appends are refused.
-   */
+  /** Whether the disk is full or nearly so: less than twice `log.disk.reserve.bytes` is free. */
   get isLow(): boolean {
     return this.isShort || this.#freeBytes < 2 * this.reserveBytes;
   }
@@ -144,10 +137,7 @@ export class FreeSpace implements Fullness {
     this.#begin(bytes);
   }
 
-  /**
-   * Measures free space, and begins or ends a shortage. Call it every few seconds: nothing else
-   * ends a shortage.
-   */
+  /** Measures the free space. Call it every few seconds: only this call notices that a full disk has room again. */
   check(): void {
     const spare = this.#tryMeasure();
     if (spare === undefined) return;

@@ -53,17 +53,13 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
 export class Gaps implements GapLimits {
   #below: Offset;
   /**
-   * According to the file `compaction-checkpoint` at start-up, compaction may have removed batches
-   * below this offset. It is 0 if the file was damaged. Unlike `below`, it is not capped at the log
-   * end offset.
+   * The `gaps below` offset as read from `compaction-checkpoint`: compaction may have removed
+   * batches below it. It can exceed the log end offset. It is 0 if the file was damaged.
    */
   statedBelow: number;
   /** The offset up to which the last compaction has cleaned the log. */
   compactedTo: Offset;
-  /**
-   * Compaction may have removed transaction markers below this offset. It never exceeds the field
-   * `below`, the limit for all offset gaps.
-   */
+  /** Compaction may have removed transaction markers below this offset. */
   markersRemovedBelow: Offset;
   /** Compaction may have removed expired tombstones below this offset. */
   tombstonesRemovedBelow: Offset;
@@ -81,7 +77,10 @@ export class Gaps implements GapLimits {
     return this.#below;
   }
 
-  /** Whether a batch with the offsets `base` to `next - 1` may follow one that ends at `end`. */
+  /**
+   * Whether a batch with offsets `base` to `next - 1` may come next in a log whose end offset is
+   * `end`. It must start at `end`, unless compaction may have removed the offsets in between.
+   */
   allow(end: number, base: number, next: number): boolean {
     return base === end || (base > end && next <= this.#below);
   }
@@ -105,7 +104,7 @@ export class Gaps implements GapLimits {
     this.tombstonesRemovedBelow = tombstonesRemovedBelow as Offset;
   }
 
-  /** Lowers the limits to the end of the log, because there are no gaps above it. */
+  /** Caps the offsets below which compaction may have removed data, so that none exceeds the log end offset. */
   limitTo(logEnd: Offset): void {
     if (logEnd < this.#below) this.#below = logEnd;
     if (logEnd < this.markersRemovedBelow) this.markersRemovedBelow = logEnd;

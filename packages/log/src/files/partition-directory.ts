@@ -24,8 +24,8 @@ import { readMetadata } from './partition-metadata.ts';
 import type { PartitionMetadata } from './partition-metadata.ts';
 
 /**
- * The longest topic name that appears in full in a directory name. With 11 characters for the
- * partition, 23 for the topic id, 14 for a time and 10 for a suffix, the name stays below 255.
+ * The longest topic name that appears in full in a directory name. It leaves room for the partition
+ * number and for suffixes such as `~TOPICID~MS.set-aside`, within the 255 bytes of a file name.
  */
 export const ORDINARY_TOPIC_MAX = 180;
 const BEGINNING_CHARS = 100;
@@ -38,7 +38,7 @@ const DEVICE = /^(con|prn|aux|nul|com\d|lpt\d)\./i;
  */
 export const isOrdinaryTopic = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
 
-/** The usual name of a partition's directory. */
+/** Returns a directory name such as `orders-3`. A very long topic name is shortened, and its hash is added. */
 export function partitionDirectory(topic: string, partition: number): string {
   if (isOrdinaryTopic(topic)) return partitionName(topic, partition);
   return `${topic.slice(0, BEGINNING_CHARS)}${SEPARATOR}${digestOf(topic)}-${partition}`;
@@ -53,7 +53,7 @@ export function digestDirectory(topic: string, partition: number): string {
   return `${beginning}${SEPARATOR}${digestOf(topic)}-${partition}`;
 }
 
-/** Whether the name has the form that `digestDirectory` gives. */
+/** Whether the directory name contains a hash of the topic name, as in `orders~SHA256-3`. */
 export const hasDigest = (directory: string): boolean => LONG_NAME.test(directory);
 
 const digestOf = (topic: string): string => sha256Hex(utf8Encode(topic));
@@ -69,7 +69,7 @@ export const statedTopic = (directory: string, topic: string): string | undefine
 export const deletedDirectory = (directory: string, topicId: Uuid | undefined): string =>
   `${directory}${SEPARATOR}${topicId ?? ''}${DELETED_SUFFIX}`;
 
-/** The name of the directory when it is kept for an operator to inspect. */
+/** Returns the new name for the directory of a log that is taken out of use, but kept for an operator to inspect. */
 export const setAsideDirectory = (directory: string, topicId: Uuid, nowMs: number): string =>
   `${directory}${SEPARATOR}${topicId}${SEPARATOR}${Math.trunc(nowMs)}${SET_ASIDE_SUFFIX}`;
 
@@ -82,7 +82,7 @@ export function setAsideTopicId(disk: Disk, root: string, directory: string): Uu
   return named === undefined ? readMetadata(disk, `${root}/${directory}`).topicId : uuid(named);
 }
 
-/** Whether it is the name of a partition directory, long or short. */
+/** Whether `name` has the form of a partition directory: `orders-3`, or `orders~SHA256-3`. */
 export const isPartitionDirectory = (name: string): boolean =>
   LONG_NAME.test(name) || parsePartitionName(name) !== undefined;
 
@@ -114,9 +114,10 @@ export interface Leftover {
 }
 
 /**
- * Finds out which partition a directory belongs to. Undefined if it does not have the name of a
- * partition directory. `known`: partition names to search if the directory has a shortened name and
- * its metadata is lost. If the search fails, the shortened name is used as the topic name.
+ * Returns the partition that a directory belongs to, or undefined if it is no partition directory.
+ * If the directory name has a hash of the topic name, the full name comes from
+ * `partition.metadata`. If that file is lost, the hash is compared with the topics of the `known`
+ * partition names. If none matches, the hashed name stands in for the topic name.
  */
 export function identifyPartition(
   disk: Disk,

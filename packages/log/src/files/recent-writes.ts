@@ -8,8 +8,8 @@ import type { Offset } from '@relevo/base/ids';
 /** Data counts as recent until this many more bytes are written to all logs. */
 const RECENT_BYTES = 128 * 2 ** 20;
 /**
- * How often a log samples its current offset, to tell later which records are still in the page
- * cache: at most once per this many bytes written to all logs.
+ * To estimate which records are still in the page cache, a log notes the offsets of some of its
+ * appends. It notes the next one once all logs together have written this many more bytes.
  */
 const MARK_BYTES = 4 * 2 ** 20;
 

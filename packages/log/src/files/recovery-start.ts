@@ -32,7 +32,7 @@ const EPOCH_BYTES = 12;
 export interface RecoveryStart {
   /** The offset from which crash recovery can start reading the log. */
   readonly offset: Offset;
-  /** Base offset of the segment with the last record below `offset`. */
+  /** The base offset of the segment in which crash recovery starts reading. */
   readonly baseOffset: Offset;
   /** The byte position in the segment at which the last batch below `offset` ends. */
   readonly position: number;
@@ -145,10 +145,7 @@ export class RecoveryStarts {
     return bytes.length;
   }
 
-  /**
-   * Deletes old `.recovery` files. Keeps the latest one up to `safe`, which is used after a crash,
-   * and all later ones.
-   */
+  /** Deletes old `.recovery` files. Keeps the newest one at or below the offset `safe`, and all later ones. */
   prune(safe: Offset): void {
     for (;;) {
       const [oldest, next] = this.#offsets;

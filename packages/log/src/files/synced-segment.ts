@@ -48,10 +48,7 @@ export class SyncedSegment {
     }
   }
 
-  /**
-   * Call it when everything from `end` on is removed. Deletes `N.synced` if its segment is
-   * affected.
-   */
+  /** Call it when the log is truncated to `end`. Deletes the marker file `N.synced` if N is `end` or higher. */
   truncatedTo(end: number): void {
     if (this.#offset === undefined || this.#offset < end) return;
     this.#disk.remove(this.#path(this.#offset));

@@ -23,7 +23,7 @@ export interface Accounts {
 
 export class JournalAccount {
   readonly log: LogKey;
-  /** For how many steps of `JournalCheckpoints` (one per second) the log has added no entry. */
+  /** Roughly how many seconds ago the log last wrote to the journal. */
   idleSteps = 0;
   /**
    * The buffered appends that could not be written when the log was closed. They are replayed when
@@ -33,11 +33,7 @@ export class JournalAccount {
   readonly #files: JournalFiles;
   readonly #accounts: Accounts;
   #key: EncodedKey | undefined;
-  /**
-   * The number of the oldest journal file with records that are not durable in the log's own files
-   * yet. `#neededAfterFlush` is the value that it will have once the running sync of those files
-   * ends.
-   */
+  /** The number of the oldest journal file with records that this log has not synced to its own files yet. */
   #neededFrom = Infinity;
   #neededAfterFlush = Infinity;
   #lastFile = 0;
@@ -85,7 +81,7 @@ export class JournalAccount {
     this.watch();
   }
 
-  /** Starts checking every second whether this log is idle, so that its journal entries can be dropped. */
+  /** Adds this log to those that are checked for idleness every second. An idle log's own files get synced. */
   watch(): void {
     this.#accounts.watched.add(this);
   }
@@ -97,8 +93,8 @@ export class JournalAccount {
   }
 
   /**
-   * Copies all records of a log that has no files of its own to the current journal file, and
-   * returns that file. Sync it, and then call `rewritten`. Throws a DiskError.
+   * Copies all records of a log that has no files of its own to the current journal file. The
+   * caller must sync the returned file, and then call `rewritten()`. Throws a DiskError.
    */
   rewrite(records: Uint8Array): JournalFile {
     return this.#add({ kind: 'journalBacked', position: 0, records }, false);

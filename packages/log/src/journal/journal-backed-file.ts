@@ -51,7 +51,7 @@ export class JournalBackedMemory {
     return bytes <= FIRST_BYTES_MAX && this.usedBytes + bytes <= this.#bytesMax;
   }
 
-  /** Whether the journal and the memory budget have room for `bytes` more, in logs that have no files yet. */
+  /** Whether new logs, which are held in memory and in the journal until they get files, may grow by `bytes`. */
   hasRoomFor(bytes: number): boolean {
     return this.#files.hasRoom && this.usedBytes + bytes <= 2 * this.#bytesMax;
   }

@@ -34,8 +34,8 @@ export class JournalFile {
   #lastSyncBytes = 0;
   #failure: DiskError | undefined;
   /**
-   * After a disk error, a request to sync the file beyond this byte position fails. It is the size
-   * written so far if a write has failed, and the size synced so far if a sync has failed.
+   * How many bytes of the file can still become durable. After a failed write, these are the bytes
+   * written before it. After a failed sync, they are only the bytes that were already synced.
    */
   #syncableBytes = Infinity;
 
@@ -67,7 +67,7 @@ export class JournalFile {
     if (this.#entries.length > BUFFER_BYTES) this.write();
   }
 
-  /** Hands the entries to the page cache. Throws a DiskError. */
+  /** Writes the buffered journal entries to the file, without syncing. Throws a DiskError. */
   write(): void {
     const end = this.sizeBytes;
     this.#write();

@@ -105,9 +105,9 @@ export class JournalFiles {
   }
 
   /**
-   * Checks the journal for damage: the sizes of all files, and the CRCs in one more chunk per call.
-   * On damage, the logs are made to save their records, which they still have in memory, in their
-   * own files. Do not call it while `trim` is deleting journal files.
+   * Checks the sizes of all journal files, and the CRCs in the next chunk of the journal. If it
+   * finds damage, it schedules all journal files for deletion. That makes the logs write their
+   * records from memory to their own files. Do not call it while `trim` is running.
    */
   async check(): Promise<void> {
     const files = [...this.#sealed, this.#active];
@@ -139,8 +139,8 @@ export class JournalFiles {
   active(): JournalFile {
     const { disk, root, crc32c, fileBytes } = this.#deps;
     const active = this.#active;
-    // A size limit of 0 means that the journal is turned off. A file is then still needed, to mark
-    // entries from before the restart as obsolete. That file never counts as full.
+    // With a size limit of 0, no records go to the journal. A file is still needed for the entries
+    // that cancel records journaled before the restart, so that file never counts as full.
     const isFull = fileBytes > 0 && (active?.sizeBytes ?? 0) >= fileBytes;
     if (active !== undefined && active.failure === undefined && !isFull) return active;
     this.#seal();

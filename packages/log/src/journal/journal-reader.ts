@@ -39,14 +39,11 @@ export interface FoundLog extends LogKey {
   isJournalBacked: boolean;
   /** Whether the whole log was copied into a single, synced entry of a new journal file at start-up. */
   isRewritten: boolean;
-  /**
-   * Whether the log has lost records to damage in the journal: entries are missing for another
-   * reason than a power cut, and the log's segment files do not have those records either.
-   */
+  /** Whether the log has lost records whose only copy was in a corrupt part of the journal. */
   isDamaged: boolean;
   /**
-   * For each damaged journal entry that may belong to this log, the segment and byte position at
-   * which the entry's records ended. If the segment file is shorter than that, the log has lost
+   * Byte positions in the log's segments, each just after a range whose journal entry may have been
+   * lost to corruption. If a segment file is shorter than such a position, the log has lost
    * records.
    */
   gaps: AppendEnd[];
@@ -89,8 +86,8 @@ export function readJournal(
   const present = new Set(listing.map(({ name }) => name));
   for (const log of reader.logs.values()) {
     const directory = (): string => `${root}/${names.of(log)}`;
-    // A new log is stored only in the journal, and later copied to its own directory. The directory
-    // appears only when the copy is complete. So if it exists, ignore the log's journal entries.
+    // A new log starts out in the journal, and gets its directory only once all its records are
+    // copied there. So if the directory exists, the log's journal entries are obsolete.
     if (log.isJournalBacked && present.has(names.of(log))) release(log);
     log.isDamaged ||= log.gaps.some((gap) => endsBefore(disk, directory(), log, gap));
   }
@@ -193,10 +190,9 @@ export class JournalReader {
     const isJournalBacked = kind === 'journalBacked';
     const isWholeLog = isJournalBacked && position === 0;
     if (log?.topicId !== key.topicId || log.isJournalBacked !== isJournalBacked || isWholeLog) {
-      // A log without files of its own must have a journal entry that starts at byte 0. If that
-      // entry is missing, and the journal has a damaged entry of an unknown log, assume that it was
-      // this log's. (If the damaged entry's log is known, the check against `durable-logs` finds
-      // the loss.)
+      // A log that is stored only in the journal must begin with an entry for byte 0. If that entry
+      // is missing, and an earlier entry was too corrupt to tell which log it belonged to, assume
+      // that it was the missing one.
       const isDamaged = isJournalBacked && !isWholeLog && this.#damaged.has(undefined);
       const { name, topic, partition, topicId } = key;
       log = {
@@ -236,9 +232,9 @@ export class JournalReader {
   }
 
   /**
-   * Handles a damaged journal entry whose log and byte range can still be decoded. Adds an empty
-   * placeholder entry at the end of that range. Missing records are detected as a gap before an
-   * entry, so without the placeholder, damage to a log's last entry would go unnoticed.
+   * Handles a corrupt journal entry whose header is still readable. If it held, say, bytes 100 to
+   * 200 of a segment, this adds an empty entry at byte 200. Lost records are detected as a gap
+   * before an entry, so the loss of a log's last entry would otherwise go unnoticed.
    */
   #remains({ isTorn, remains }: BadPlace, file: number): void {
     if (isTorn || remains === undefined) return;

@@ -1,7 +1,7 @@
 /**
- * Continually verifies the journal files in the background, to find damage while the logs still
- * have their records in memory. Skips files from before the last restart: a crash may have left
- * them half-written, and new logs were copied out of them at start-up.
+ * Verifies the files of the write-ahead journal in the background. New logs also hold their records
+ * in memory, so damage that is found before a restart loses nothing. Only files written by this
+ * process are verified, because a crash may have left older files half-written.
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';

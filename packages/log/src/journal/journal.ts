@@ -164,9 +164,9 @@ export class Journal {
           'again from there',
       );
     }
-    // The replay may create the log's directory, even if it fails later. A restart would then use
-    // the directory, and ignore records stored only in the journal. So stop treating the log as
-    // journal-only.
+    // Make sure that the log is no longer opened as one without files. Even a failed replay may
+    // create its directory. Records that then went only to the journal would be lost at a restart,
+    // which ignores such entries once the directory exists.
     log.isRewritten = false;
     account?.watch();
     yield* replay(log, this.#deps);

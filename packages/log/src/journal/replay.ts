@@ -111,10 +111,10 @@ function runsOf(entries: readonly Entry[]): Run[] {
 }
 
 /**
- * Writes journal entries into a segment where a power cut has left zeros or a short file. An entry
- * that conflicts with non-zero bytes of the segment is skipped, because the entry may be the
- * damaged copy. Bytes that already match are written again, because after a failed sync only the
- * page cache has them.
+ * Writes journaled records to their positions in a segment file. If the file has different,
+ * non-zero bytes at an entry's position, that entry is skipped, because it may be the corrupt copy.
+ * Bytes that already match are written anyway: after a failed sync, they may be only in the page
+ * cache.
  */
 function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   const stored = new Uint8Array(end - position);

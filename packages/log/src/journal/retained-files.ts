@@ -29,9 +29,8 @@ export class RetainedFiles {
   readonly #offline: ReadonlySet<string>;
   readonly #lastFile: number;
   /**
-   * The ids of online logs that have obsolete entries in damaged journal files, which are never
-   * rewritten. Later files must keep these logs' `release` entries, which tell recovery to ignore a
-   * log's earlier entries.
+   * The online logs with obsolete entries in a damaged journal file that was kept unchanged. The
+   * later entries that cancel them must be kept too, or a restart would replay the obsolete ones.
    */
   #unreleased: ReadonlySet<string> = new Set();
 
@@ -70,9 +69,9 @@ export class RetainedFiles {
   #select(bytes: Uint8Array, number: number): { kept: Uint8Array; unreleased: Set<string> } {
     const writer = new EntryWriter(this.#crc32c);
     const unreleased = new Set(this.#unreleased);
-    // If the file has invalid bytes, it may have to be kept unchanged (`stays`), including the
-    // obsolete entries of online logs. Collect those logs in `unreleased`, so that later files keep
-    // the entries that tell recovery to ignore the obsolete ones.
+    // A damaged journal file may have to be kept unchanged (`stays`). It then still has obsolete
+    // entries, and `unreleased` collects the logs that they belong to. The later entries that
+    // cancel them must be kept too, or a restart would replay the obsolete ones.
     const whole = { stays: false, unreleased: new Set(unreleased) };
     scanEntries(bytes, this.#crc32c, {
       entry: (log, entry) => {
@@ -83,9 +82,9 @@ export class RetainedFiles {
         if (!isOffline) whole.unreleased.add(id);
       },
       bad: ({ isTorn, remains }) => {
-        // Keep a damaged file unchanged, so that the next start sees the damage again. If a power
-        // cut has merely interrupted a write (`isTorn`), do so only if offline logs have entries in
-        // this or a later file. Otherwise every power cut would leave one more file behind.
+        // Keep a corrupt file unchanged, so that the next start detects the corruption again. A
+        // file that is merely half-written (`isTorn`) is kept only if an offline log has entries in
+        // it or in a later file. Otherwise every power cut would leave one more file behind.
         whole.stays ||= !isTorn || number <= this.#lastFile;
         if (remains !== undefined) whole.unreleased.add(idOf(remains.log));
       },

@@ -15,10 +15,7 @@ const NOTHING = new Uint8Array(0);
 /** The log whose appends a `TailedFile` buffers in memory. */
 export interface TailOwner {
   readonly tails: Tails;
-  /**
-   * Called when the appends that are buffered in memory must be written to the file. The owner must
-   * write them, and handle a failed write.
-   */
+  /** Tells the log to write its buffered appends to the file now. The log must handle any write error itself. */
   expired(): void;
   /** Called if the file is closed with buffered records that could not be written. */
   leftOver(position: number, records: Uint8Array): void;

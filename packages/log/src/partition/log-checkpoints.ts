@@ -14,9 +14,9 @@ import type { LogParts } from './log-parts.ts';
 
 const ZERO = 0 as Offset;
 /**
- * A `.recovery` file lets crash recovery start in the middle of a segment. A new one is written
- * when the active segment has grown by this many bytes (or `segment.bytes` / 8, if that is less),
- * and also by at least `START_SHARE` of its size.
+ * A `.recovery` file lets crash recovery start in the middle of a segment. The active segment must
+ * grow by at least this many bytes (or an eighth of `segment.bytes`, if that is less) before the
+ * next such file is written.
  */
 const START_BYTES = 8 * 2 ** 20;
 const START_SHARE = 1 / 8;
@@ -25,7 +25,7 @@ const SMALL_SEGMENT_BYTES = 64 * 2 ** 10;
 
 export class LogCheckpoints {
   readonly #log: LogParts;
-  /** The highest high watermark that the log's owner has reported. */
+  /** The partition's high watermark, as far as this log has been told. */
   #highWatermark: Offset = ZERO;
   /** The segment and byte position that were last chosen as a starting point for crash recovery. */
   #start: { readonly baseOffset: Offset; readonly position: number } | undefined;
@@ -43,14 +43,14 @@ export class LogCheckpoints {
     const { health, recoveryPoint, durability, commit, segments } = this.#log;
     health.assertOnline();
     this.noteHighWatermark(highWatermark);
-    // Choose the new recovery point before waiting: later appends may have leader epochs that are
-    // not in the epoch file yet.
+    // Choose the new recovery point before any await. Records appended during the awaits must stay
+    // above it, because their leader epochs may not get into `leader-epoch-checkpoint`.
     const upTo = Math.min(highWatermark, this.#log.endOffset) as Offset;
     const generation = this.#log.generation;
     if (upTo <= recoveryPoint.offset) return;
     if (durability.end < upTo) await commit.request();
-    // A log with one segment needs no epoch file: after a crash, its epochs come from the batches
-    // or a `.recovery` file.
+    // A log with one segment needs no `leader-epoch-checkpoint`: crash recovery finds all its
+    // leader epochs when it loads that segment.
     if (segments.all.length > 1) await this.#log.epochFile.write();
     // Do not raise the recovery point if the log was truncated in the meantime: records appended
     // since then are not synced, and their epochs are not in the epoch file.
@@ -105,8 +105,8 @@ export class LogCheckpoints {
     durability.flushJournaled();
     if (durability.hasWork) await commit.request();
     await commit.idle();
-    // Closing moves the recovery point to the log end. A later recovery then skips the earlier
-    // segments, so their leader epochs must be in the epoch file.
+    // Closing raises the recovery point to the log end, so a later recovery reads only the last
+    // segment. The leader epochs of earlier segments must then be in `leader-epoch-checkpoint`.
     const rises = this.#log.recoveryPoint.offset < this.#log.endOffset;
     if (!isLeftToRecovery || (rises && segments.all.length > 1)) await epochFile.write();
   }

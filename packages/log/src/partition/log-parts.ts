@@ -196,8 +196,8 @@ export class LogParts implements DurabilityDeps {
       if (error instanceof LogError && error.kind === 'diskFull') throw error;
       throw this.health.fail('a sync failed', error, 'sync');
     }
-    // Create a marker file for the active segment, so that recovery notices if the segment file
-    // disappears. A log with only one segment needs no marker.
+    // Record on disk that the active segment exists. Otherwise, if its file were lost, recovery
+    // could mistake the remaining segments for the whole log.
     if (active !== first && generation === this.generation) {
       this.syncedSegment.reached(active.baseOffset);
     }

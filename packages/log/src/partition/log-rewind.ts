@@ -44,8 +44,9 @@ export class LogRewind {
   }
 
   /**
-   * A rewind removes committed records and ends the current leader epoch. This is the epoch that
-   * the log's latest completed rewind has ended; -1 if there was none.
+   * A rewind deliberately removes committed records, and starts a new leader epoch. This is the
+   * last leader epoch before the most recent rewind that this log has completed; -1 if there was
+   * none.
    */
   get obeyedEpoch(): number {
     return this.#progress.obeyedEpoch;
@@ -79,7 +80,7 @@ export class LogRewind {
     await log.gapsFile.limitTo(isEmptying ? (0 as Offset) : offset);
   }
 
-  /** Durably records that the rewind (removal of committed records) which ended this leader epoch is complete. */
+  /** Durably records that the rewind is complete. `obeyedEpoch` is the last leader epoch before the rewind. */
   finish(obeyedEpoch: number): Promise<void> {
     return this.#store({ obeyedEpoch });
   }
@@ -124,8 +125,9 @@ export class LogRewind {
 }
 
 /**
- * A mirrored topic uses batches without records to fill offset gaps. If `batches` begins with such
- * a batch, and it starts below `offset`, returns a copy whose last offset is `offset - 1`.
+ * Shortens an empty batch, such as a mirrored topic uses to fill a gap in its offsets. If `batches`
+ * begins with an empty batch for offsets 10 to 19 and `offset` is 15, returns one for 10 to 14.
+ * Returns undefined if the first batch has records, or starts at or after `offset`.
  */
 export function fillerUpTo(
   batches: Uint8Array,

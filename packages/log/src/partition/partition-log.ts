@@ -207,8 +207,8 @@ export class PartitionLog {
     return isWritten ? parts.endOffset : parts.durability.end;
   }
   /**
-   * Whether the log has no durable directory of its own yet. Its sync may wait for other new logs,
-   * so a slow sync does not mean a slow disk.
+   * Whether the log's directory has yet to be created and synced. Only a few logs may do that at a
+   * time, so a slow sync of a new log may be due to queueing, and not to a slow disk.
    */
   get isNew(): boolean {
     return !this.#parts.files.isMade || this.#parts.durability.isNew;
@@ -220,10 +220,7 @@ export class PartitionLog {
   get isInJournal(): boolean {
     return this.#parts.files.isJournalBacked;
   }
-  /**
-   * The offset below which everything is used without checks after a crash. It is stored in the
-   * data directory's checkpoint.
-   */
+  /** All records below this offset are synced, so crash recovery does not verify them. */
   get recoveryPoint(): Offset {
     return this.#parts.recoveryPoint.offset;
   }
@@ -282,10 +279,7 @@ export class PartitionLog {
     return Math.max(this.gapsBelow, this.#writer.contiguous.startFor(this.#parts.endOffset));
   }
 
-  /**
-   * Takes a damaged log offline that was kept online for its intact records. Call it when those are
-   * no longer needed. Does nothing if the log is not damaged.
-   */
+  /** Takes the log offline if it is damaged and was kept online only to serve its undamaged records. */
   giveUp(): void {
     this.#parts.health.giveUp();
   }
@@ -334,7 +328,7 @@ export class PartitionLog {
     return this.#quietFiles.needsCheck;
   }
 
-  /** How many segments the running check of this log's files has reached. Undefined if no check is pending. */
+  /** An idle log verifies its segments before the next append. While it does, this counts those begun so far. */
   get checkProgress(): number | undefined {
     return this.#quietFiles.checkProgress;
   }
@@ -353,7 +347,7 @@ export class PartitionLog {
   }
 
   /**
-   * Syncs to the log's own files the records that so far are durable only in the shared write-ahead
+   * Syncs the log's own files, so that its records no longer depend on the shared write-ahead
    * journal. A LogError is ignored, because the flush will be tried again.
    */
   flush(): Promise<void> {
@@ -361,9 +355,9 @@ export class PartitionLog {
   }
 
   /**
-   * Allows offset gaps and missing tombstones before the offset `below`. A follower calls this
-   * before it appends batches that its leader has compacted. The change is durable when this
-   * resolves. Rejects with a LogError: `diskFull` can be retried, any other leaves the log offline.
+   * Durably records that compaction may have removed batches and tombstones below the offset
+   * `below`, so that gaps there are not taken for damage. A follower calls it before appending
+   * batches that its leader has compacted. Rejects with a LogError; only `diskFull` can be retried.
    */
   allowGapsBelow(below: Offset, markersRemovedBelow: Offset = ZERO): Promise<void> {
     return this.#parts.gapsFile.allow({
@@ -655,9 +649,9 @@ export class PartitionLog {
 }
 
 /**
- * Runs while a log is being opened. If some of its records are durable only in the shared journal,
- * syncs their segment. Then, or if the journal has records beyond the segment's end, marks the
- * log's journal entries as obsolete, so that they are never replayed over later appends.
+ * Makes sure, when a log is opened, that its old entries in the shared journal cannot be replayed
+ * over future appends. The entries are cancelled if they reach beyond the end of their segment.
+ * They are also cancelled if the segment is not synced yet, but only after syncing it.
  */
 function* settleJournal(account: JournalAccount, segments: readonly Segment[]): Steps<void> {
   const last = account.lastAppend;

@@ -108,7 +108,8 @@ export class QuietFiles {
       this.#segmentsBegun++;
       const fault = yield* this.#faultIn(segment);
       if (fault === undefined || segment.isRemoved) continue;
-      // If the log was truncated during the read, the error may be false: check the segment again.
+      // A truncation or compaction during the read can look like damage, so check the segment
+      // again.
       if (generation !== log.generation) unchecked.push(segment);
       else if (log.deps.disk.exists(directory)) this.#damaged(segment, fault);
       else health.fail('it was lost', new LogError('corrupt', 'its directory is missing'), 'read');
@@ -120,7 +121,7 @@ export class QuietFiles {
     this.#state = 'open';
   }
 
-  /** Reopens a segment and checks its size and last batches (their CRCs only if it is active). Returns any error. */
+  /** Checks the size and the last few batches of a segment's file. Returns the error that it finds, if any. */
   *#faultIn(segment: Segment): Steps<Error | undefined> {
     const { disk, crc32c } = this.#log.deps;
     const { baseOffset, nextOffset, sizeBytes: to, lastIndexedPosition: from, isActive } = segment;

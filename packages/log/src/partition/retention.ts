@@ -19,8 +19,8 @@ export interface RetentionLimits {
    */
   readonly hold: RetentionHold | undefined;
   /**
-   * Whether these are the local retention limits of a tiered topic. Then a timestamp in the future
-   * does not keep a segment on the disk.
+   * Whether these are the local retention limits of a tiered topic. If so, the age of a segment
+   * whose timestamps lie in the future is counted from its last write.
    */
   readonly isLocal?: boolean;
 }
@@ -29,7 +29,7 @@ export type RetentionConfig = Pick<LogConfig, 'retentionMs' | 'retentionBytes'>;
 
 /** Keeps segments that exceed the retention time or size, because somebody still has to read them. */
 export interface RetentionHold {
-  /** Records from this offset on are needed. */
+  /** The lowest offset that a reader, such as a consumer group, still has to read. */
   readonly from: Offset;
   /** At most this many bytes are kept beyond the retention limits for readers that still need them. */
   readonly bytesMax: number;
@@ -70,9 +70,10 @@ function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): b
 }
 
 /**
- * Whether the segment's newest record is more than `ageMs` old. The time index could be corrupt, so
- * the last batch's timestamp is checked too. If that batch is unreadable, the `next` segment must
- * be old enough as well. If `next` has no records, the time of the last write is used instead.
+ * Whether the segment's newest record is more than `ageMs` old. A corrupt time index must not cause
+ * an early deletion, so the last batch's timestamp is checked too. If that batch is unreadable, the
+ * check uses the age of the `next` segment or, if there are no later records, the time of this
+ * segment's last write.
  */
 function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segment): boolean {
   const limit = nowMs - ageMs;
@@ -138,9 +139,8 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): num
 }
 
 /**
- * Counts the segments in `due` (past retention) that are kept because they still have to be read.
- * If keeping all of them would exceed the age or size limit of `limits.hold`, only the newest are
- * kept.
+ * Returns how many of the segments that are past retention (`due`) must be kept, because a reader
+ * has not read them yet. `limits.hold` caps their age and total size; the oldest go first.
  */
 function segmentsOnHold(due: readonly Segment[], limits: RetentionLimits): number {
   const { hold, nowMs, localLogStartOffset } = limits;

@@ -65,9 +65,9 @@ export class SegmentWriter {
     let at = 0;
     for (const header of headers) {
       segment.note(header);
-      // A new leader epoch starts at the previous log end, not at the batch's base offset. Any
-      // batches that compaction has removed between those two offsets belonged to the new epoch too
-      // (see `gaps.ts`).
+      // Start a new leader epoch at the log end offset, even if the batch starts later. Compaction
+      // never removes an epoch's last batch, so any offsets that are missing in between belonged to
+      // the new epoch.
       log.epochs.begin(header.partitionLeaderEpoch, log.endOffset);
       this.contiguous.note(header);
       log.producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
@@ -109,8 +109,8 @@ export class SegmentWriter {
   }
 
   /**
-   * Saves the log start offset in the background. That is needed as soon as the log has two
-   * segments, because the loss of the first one could otherwise go unnoticed.
+   * Saves the log start offset in the background, when the log gets its second segment. Without the
+   * saved offset, a log that has lost its first segment would just seem to start later.
    */
   #saveStart(): void {
     const { deps } = this.#log;
@@ -155,8 +155,8 @@ export class SegmentWriter {
     if (this.#log.hasTail) return this.#full(messageOf(error));
     try {
       segment.discardTornWrite();
-      // After a truncation, the next append normally goes to a new segment. But an empty segment is
-      // reused, so sync its truncation now, or a power cut could mix old and new bytes.
+      // If a file is appended to before its truncation is synced, a power cut can mix old and new
+      // bytes. Rolling the segment avoids that, but an empty segment cannot be rolled, so sync it.
       if (segment.sizeBytes === 0) segment.file().datasyncNow();
     } catch (cause) {
       return health.fail('could not remove a partial write', cause);

@@ -20,7 +20,7 @@ export interface ListedIndex {
   /** The offset of the last abort marker that the `.txnindex` file lists. */
   readonly lastOffset: number;
   readonly count: number;
-  /** CRC-32C of the first `count` entries. */
+  /** The CRC-32C of the entries that the `.txnindex` file had when the producer snapshot was taken. */
   readonly crc: number;
 }
 

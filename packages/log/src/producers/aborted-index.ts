@@ -25,7 +25,7 @@ export interface AbortedEntry extends AbortedTransaction {
 /** The aborted transactions whose markers are in one segment. */
 export class AbortedPart {
   readonly baseOffset: Offset;
-  /** Whether the segment's `.txnindex` file has exactly these entries. */
+  /** Whether the segment's `.txnindex` file matches the aborted transactions held in memory. */
   isSaved = false;
   #bytes: Uint8Array;
   #count: number;
@@ -44,7 +44,7 @@ export class AbortedPart {
     return this.#count;
   }
 
-  /** The offset of the segment's last abort marker. There must be at least one. */
+  /** The offset of the segment's last abort marker. Use it only if the segment has one. */
   get lastOffset(): number {
     return this.#field(this.#count - 1, LAST_AT);
   }
@@ -132,8 +132,8 @@ export class AbortedIndex {
   }
 
   /**
-   * Drops the entries of segments whose abort markers are all below `offset`. Call it when the log
-   * has no aborted records below that offset any more.
+   * Forgets the aborted transactions of each segment whose abort markers are all below `offset`.
+   * Call it once retention or compaction has removed all aborted records below that offset.
    */
   dropBelow(offset: Offset): void {
     this.#parts = this.#parts.filter(({ lastOffset }) => lastOffset >= offset);

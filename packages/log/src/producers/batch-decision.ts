@@ -1,8 +1,8 @@
 /**
- * Decides whether a producer's batch is new, a repeat (duplicate), or refused. This enforces
- * invariants I0 to I2: producer ids are unique, sequences have no gaps, and a repeat appends
- * nothing. `resumed` means new, but the leader must first rule out that an earlier batch is still
- * to come. The first row that fits applies.
+ * Checks a batch's producer id, epoch and sequence numbers, so that each batch is appended once and
+ * in order (invariants I0 to I2). A batch is `new`, a `repeat` (duplicate), `refused` or `resumed`.
+ * `resumed` means that its sequence cannot be checked. The leader may append it after making sure
+ * that no earlier batch of the producer will still arrive. The first matching row applies.
  *
  *     the batch                                                   decision
  *     ────────────────────────────────────────────────────────────────────────────────────────────
@@ -11,15 +11,15 @@
  *     has no sequence: a marker, or a coordinator's batch         new
  *     has an older epoch than its producer                        refused  oldEpoch
  *     continues a Kafka transaction (version 2) unknown here      refused  transactionNotAtZero
- *     is a Kafka client's, which the log has forgotten            resumed
+ *     is from a Kafka client whose state has expired              resumed
  *
- *     If the log remembers batches of this epoch from before a restore, and none since:
+ *     If the log remembers batches of this epoch from before the topic was restored, and none since:
  *       has the next sequence                                     resumed
- *       is a Kafka client's, outside of a transaction             resumed
+ *       is from a Kafka client, and not transactional             resumed
  *       has a sequence that was used                              refused  repeatAcrossRestore
  *       has any other sequence                                    refused  gapAcrossRestore
  *     If it remembers some from before, and some since:
- *       has a sequence that was used, but by none of those since  refused  repeatAcrossRestore
+ *       reuses a sequence, but not of a batch since the restore   refused  repeatAcrossRestore
  *
  *     was admitted by the leader, after it was `resumed`          new
  *     is the first of its producer or epoch, with sequence 0      new
@@ -30,15 +30,15 @@
  *     has only sequences that were used                           refused  oldRepeat
  *     has any other sequence                                      refused  gap
  *
- * Why ids must have been issued: the first batch of the id's later owner would look like a repeat,
- * and be acknowledged but lost. Kafka's clients never give up an id, not even one of a cluster that
- * this one has replaced. For them, the random bits of new ids make such a clash unlikely.
+ * An id that was never issued could later be issued to another producer. That producer's first batch
+ * would look like a duplicate, and be acknowledged without being stored. Kafka clients are exempt,
+ * because they keep their id even if the cluster is replaced. New ids have random bits, so a clash
+ * with such an id is unlikely.
  *
- * Why a restore matters: the log still has the old sequences, but the producer may have dropped
- * them with the topic, or used further ones for a new topic of the same name. Not even equal bytes
- * tell a new batch from a repeat, so nothing counts as a repeat of a batch from before the restore.
- * After a refusal the SDK starts a new epoch, and a transaction aborts (KIP-360). For some Kafka
- * clients a refusal is fatal, so they write as to a new topic. A promoted mirror counts as restored.
+ * When a deleted topic is restored, or a mirror is promoted, the log has old sequence numbers. The
+ * producer may have started again at 0 meanwhile, so a matching sequence does not prove a duplicate.
+ * Such a batch is refused: the SDK then starts a new epoch, and a transaction aborts (KIP-360). Some
+ * Kafka clients cannot recover from a refusal, so non-transactional Kafka batches are accepted.
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
@@ -47,7 +47,7 @@ import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './produc
 
 /** The kind of client that sent a batch. Clients react differently when a log has lost their producer state. */
 export type ProducerKind =
-  /** Relevo's SDK starts a new producer epoch when a log that has forgotten it refuses a batch. */
+  /** Relevo's SDK. If its batch is refused because its producer state has expired, it starts a new epoch. */
   | 'sdk'
   /** A Kafka client. It keeps counting its sequence numbers even if the log has forgotten the producer. */
   | 'kafka'
@@ -106,9 +106,9 @@ export type RefusalReason =
 export type BatchDecision =
   | { readonly kind: 'new' }
   /**
-   * The batch is not a duplicate, but the log cannot tell which sequence number should come next.
-   * To keep the order, the leader must first make sure that no earlier batch of the producer will
-   * arrive.
+   * The batch is new, but its sequence number cannot be checked, for example because the producer's
+   * state has expired. An earlier batch of that producer may still be retried. The leader must rule
+   * that out before appending this one, or the two would be out of order.
    */
   | { readonly kind: 'resumed' }
   | { readonly kind: 'repeat'; readonly original: ProducerBatch }
@@ -139,9 +139,9 @@ export function decideBatch(
   if (batch.isControl || !hasSequence(batch)) return NEW;
   if (entry !== undefined && batch.producerEpoch < entry.epoch) return refused('oldEpoch');
   if (isForgotten(batch, producer)) {
-    // The producer is unknown, but its sequence is above 0, so its state may have expired. That
-    // cannot be so within a transaction of `transaction.version` 2: it starts at sequence 0, and
-    // its producer does not expire while it is open. Earlier batches are then missing, so refuse.
+    // The sequence is above 0, but the log has no state for the producer. Normally that means that
+    // the state has expired. With `transaction.version` 2, however, every transaction starts at
+    // sequence 0, and state never expires during one. So the transaction's first batch is missing.
     return kind === 'kafka' && batch.isTransactional ? refused('transactionNotAtZero') : RESUMED;
   }
   const usual = isAdmitted ? NEW : decideBySequence(batch, entry);
@@ -162,8 +162,8 @@ export const isRepeated = (decision: BatchDecision): boolean =>
 function isForgotten(batch: ProducerBatchHeader, { kind, entry }: ProducerFacts): boolean {
   if (!isKafkaClient(kind) || batch.baseSequence <= 0) return false;
   if (entry === undefined) return true;
-  // An entry with an epoch but no batches can also mean that the producer's state has expired: a
-  // transaction marker that arrives after the expiry recreates the entry without sequence numbers.
+  // The producer's state may have expired even though there is an entry for it: a transaction
+  // marker that arrives after the expiry creates a new entry, without any sequence numbers.
   const hasOnlyMarker = entry.epoch === batch.producerEpoch && entry.batches.length === 0;
   return kind === 'kafkaTransactionsV1' && hasOnlyMarker;
 }
@@ -199,10 +199,10 @@ function decideAfterRestore(
   usual: BatchDecision,
 ): BatchDecision {
   const wasUsed = isRepeated(usual);
-  // Whether only the object store can tell if this earlier batch predates the topic's restore,
-  // because the batch is no longer on the local disk. The store is asked only if the incoming batch
-  // may be a duplicate (`wasUsed`), so that other writes continue while the store is down. For
-  // those writes, the earlier batch is assumed to predate the restore.
+  // A stored batch's leader epoch shows whether it was written before the topic was restored. If
+  // the batch has left the local disk, that takes a look-up in the object store. The look-up is
+  // made only if the incoming batch may be a duplicate, so that other writes work while the store
+  // is down. Without a look-up, the stored batch counts as written before the restore.
   const needsStore = ({ lastOffset }: ProducerBatch): boolean =>
     wasUsed && lastOffset >= log.logStartOffset && lastOffset < log.localLogStartOffset;
   const before = remembered.findLast((known) =>
@@ -217,9 +217,9 @@ function decideAfterRestore(
     const wasUsedSince = since.some(({ firstSequence }) => firstSequence === baseSequence);
     return wasUsed && !wasUsedSince ? refused('repeatAcrossRestore') : usual;
   }
-  // The sequence number follows the last one from before the topic's restore. That may be chance,
-  // because the producer may have restarted its numbering. So return `RESUMED`: the leader must
-  // first make sure that no earlier batch of this producer will still arrive.
+  // The batch continues the sequence from before the topic was restored. That may be a coincidence:
+  // the producer may have started again at 0, with its earlier batches still on their way.
+  // `RESUMED` tells the leader to rule that out before it appends.
   if (baseSequence === sequenceAfter(before.lastSequence, 1)) return RESUMED;
   if (isKafkaClient(kind) && !isTransactional) return RESUMED;
   return refused(wasUsed ? 'repeatAcrossRestore' : 'gapAcrossRestore');

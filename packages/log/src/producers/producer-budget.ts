@@ -21,12 +21,12 @@ import type { ProducerEntry } from './producer-entry.ts';
 
 /** Above this multiple of the memory budget for producer state, even recently active producers are evicted. */
 const CEILING = 1.5;
-/** A log with fewer than `FEW_PRODUCERS` accepts new producers until memory use is this multiple of the budget. */
+/** A log with few producers accepts new ones until all producer state reaches this multiple of its memory budget. */
 const FEW_CEILING = 1.2;
 export const FEW_PRODUCERS = 8;
 /** If producer state exceeds its memory budget while logs load, it is reduced to this fraction of the budget. */
 const FILL_AFTER_OPENING = 0.75;
-/** Evicting producers scans all logs. To do that rarely, each scan frees this extra fraction of the budget. */
+/** Eviction frees this fraction of the memory budget beyond what is needed, so that it need not run often. */
 const SLICE_SHARE = 1 / 32;
 const SLICE_BYTES_MAX = 2 * 2 ** 20;
 /** How long to wait before scanning for idle producers again, after a scan has freed too little memory. */
@@ -136,10 +136,10 @@ export class ProducerBudget {
   }
 
   /**
-   * Evicts producers until their state takes at most `targetBytes`. If `reason` is `idle`, starts
-   * with the producers that have been idle longest. If it is `overflow`, starts with the logs that
-   * have the most producers. Idle time would be unfair in that case: it often counts from when a
-   * log was loaded, so the logs that were loaded first would lose all their producers.
+   * Evicts producers until their state takes at most `targetBytes`. With the reason `idle`, the
+   * longest idle producers go first. With `overflow`, even active producers are evicted, starting
+   * with the logs that have the most. Idle time is not used for that, because it often counts from
+   * when a log was loaded, so the logs loaded first would lose all their producers.
    */
   #shrink(reason: Reason, targetBytes: number): void {
     if (this.usedBytes <= targetBytes) return;

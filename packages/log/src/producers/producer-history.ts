@@ -38,7 +38,7 @@ export class ProducerHistory {
     ];
   }
 
-  /** Reduces the (offset, time) samples to a few dozen. Batch ages may then be underestimated by up to a third. */
+  /** Drops samples of write times until a few dozen remain. A batch may then seem up to a third younger than it is. */
   thin(nowMs: number): void {
     let keptMs = -Infinity;
     this.#marks = this.#marks.filter(({ atMs }, at, all) => {

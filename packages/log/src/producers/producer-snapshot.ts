@@ -40,10 +40,7 @@ const BODY_AT = 6;
 const KAFKA_ENTRY_BYTES = 46;
 const BATCH_BYTES = 32;
 const TAIL_MARK = 0x524c5632;
-/**
- * The magic number ("RLV1") with which older versions began Relevo's extension of Kafka's producer
- * snapshot. That format contains timestamps that are no longer used.
- */
+/** The magic number "RLV1". It starts the Relevo-specific section in producer snapshots of older versions. */
 const OLD_TAIL_MARK = 0x524c5631;
 /**
  * How many producers are processed between two yields to the event loop: about a millisecond of
@@ -65,7 +62,7 @@ export interface StoredSnapshot extends Omit<Snapshot, 'entries'> {
   readonly entries: Iterable<SnapshotEntry>;
 }
 
-/** Encodes a snapshot of just the producer entries, which are the same on all replicas. */
+/** Encodes a producer snapshot without the lists of ended and aborted transactions, which can differ by replica. */
 export const encodeSnapshot = (entries: readonly SnapshotEntry[], crc32c: Crc32c): Uint8Array =>
   runNow(encodeSnapshotSteps({ entries, ended: [], indexes: [] }, crc32c));
 
@@ -189,7 +186,7 @@ function* writeTransactions(
 
 // The casts below are safe, because the CRC was checked.
 
-/** One reader for each section of a snapshot file: the producers' last batches, older batches, and markers. */
+/** Readers for three sections of a snapshot: each producer's last batch, older batches, and transaction marker. */
 interface Sections extends Record<'last' | 'older' | 'markers', ByteReader> {
   readonly count: number;
   readonly timeBytes: number;

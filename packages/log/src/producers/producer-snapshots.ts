@@ -87,9 +87,9 @@ export class ProducerSnapshots {
   }
 
   /**
-   * Deletes old snapshots. Keeps the latest snapshot below `safe`, which `load` may need after a
-   * crash, and all later ones. A snapshot exactly at `safe` is not enough, because it may not be
-   * synced yet even though the records below it are.
+   * Deletes old producer snapshots. Keeps the newest one below the offset `safe`, which crash
+   * recovery may need, and all later ones. A snapshot exactly at `safe` cannot take its place,
+   * because that snapshot's file may not be synced yet.
    */
   prune(safe: Offset): void {
     for (;;) {
@@ -127,9 +127,9 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
-        // Segments below the producer snapshot are read only to rebuild the transaction state. They
-        // may make up the whole log, so to save time only the CRCs of transaction markers are
-        // checked there.
+        // A segment that the producer snapshot already covers is read only to find its
+        // transactions. That may apply to the whole log, so save time by verifying only the CRCs of
+        // transaction markers in such segments.
         segment.nextOffset > replay.producers ? { crc32c } : { markerCrc32c: crc32c },
       );
     }
@@ -164,9 +164,9 @@ export class ProducerSnapshots {
     const { transactions } = state;
     yield* state.restoreSteps(entries, ended);
     const parts = yield* this.indexFiles.read(indexes, Math.max(baseOffset, gaps.compactedTo));
-    // The snapshot may list a transaction as open whose commit or abort marker has since been
-    // removed by retention or compaction. It would stay open forever, so rebuild the transactions
-    // from the log.
+    // A transaction that is open in the snapshot may have ended since, and retention or compaction
+    // may have removed its marker. It would then stay open forever. In that case, ignore the
+    // snapshot's transactions and rebuild them from the log.
     const mayLackMarkers =
       transactions.open.size > 0 && at < Math.max(baseOffset, gaps.markersRemovedBelow);
     if (parts === undefined || mayLackMarkers) {

@@ -40,7 +40,7 @@ export const REMEMBERED_BATCHES = 5;
  * Maximum number of producers per partition. Above it, the one that was silent longest is removed.
  */
 export const PRODUCERS_MAX = 50_000;
-/** Maximum number of open transactions per partition. Their producers cannot be removed. */
+/** The limit for open transactions per partition. It bounds memory, because their producers are never evicted. */
 const OPEN_TRANSACTIONS_MAX = 20_000;
 
 /**
@@ -74,7 +74,7 @@ export type LogProducers = Pick<
   | 'learnAges'
 >;
 
-/** The broker's memory budget for producer state, and a way to delete its file of producers' idle times. */
+/** The broker-wide memory budget for producer state. `discardFile` deletes the file `producer-ages`. */
 export interface ProducerLimits {
   readonly budget: ProducerBudget;
   discardFile(): void;
@@ -143,10 +143,7 @@ export class ProducerState implements BudgetMember {
     return [...this.#entries.values()].filter((entry) => !this.#isExpired(entry, nowMs));
   }
 
-  /**
-   * The unexpired producers for a snapshot at `offset`, each with only its batches, marker and open
-   * transaction below that offset.
-   */
+  /** Returns the state of all unexpired producers, leaving out whatever they wrote at or after `offset`. */
   entriesBelow(offset: number): SnapshotEntry[] {
     const entries = this.entries().concat(this.#youngShed ?? []);
     return entries.flatMap(({ producerId, epoch, batches: all, marker: last }) => {
@@ -228,10 +225,7 @@ export class ProducerState implements BudgetMember {
     if (this.history?.truncateTo(end) === true) this.#limits?.discardFile();
   }
 
-  /**
-   * Returns a few offsets, each with the time since it was written. Followers derive producers'
-   * idle times from them.
-   */
+  /** Returns how long ago a few sample offsets were written, so that followers can compute producers' idle times. */
   ages(): readonly OffsetAge[] {
     return this.history?.ages(this.#monotonicMs()) ?? [];
   }
@@ -324,15 +318,15 @@ export class ProducerState implements BudgetMember {
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
     if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
-      // With `transaction.version` 2, a new marker always has a higher epoch than its producer
-      // (KIP-890). This marker does not, so it belongs to a transaction that has already ended.
-      // Appending it could end the producer's next transaction.
+      // With `transaction.version` 2, every marker bumps the producer's epoch (KIP-890). This
+      // marker has the current epoch, so it is a retry or arrives late. Do not append it, because
+      // it could end the producer's next transaction.
       if (isSame) return repeatOf(last);
       throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
     }
-    // Even a repeated marker is appended if the producer has an open transaction, or if the
-    // coordinator epoch is higher. Storing that epoch fences the old coordinator, which could
-    // otherwise end the producer's next transaction.
+    // A marker that equals the previous one is still appended if there is an open transaction to
+    // end, or if it comes from a newer coordinator. Storing the new coordinator epoch fences the
+    // old coordinator, whose late marker could otherwise end the producer's next transaction.
     const isNeeded = this.transactions.open.has(entry.producerId) || coordinatorEpoch > latest;
     return isSame && !isNeeded ? repeatOf(last) : undefined;
   }
@@ -414,8 +408,8 @@ export class ProducerState implements BudgetMember {
       };
     } else if (hasSequence(batch)) {
       const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
-      // The sequence number can go backwards if the leader has exempted this batch from the check.
-      // Then forget the producer's older batches, or its next batches would look like duplicates.
+      // The leader can accept a sequence number that goes backwards, as after a topic restore. Then
+      // forget the producer's older batches, or its next batches would look like duplicates.
       const last = entry.batches.at(-1);
       if (last !== undefined && !isSequenceBefore(last.lastSequence, firstSequence))
         entry.batches.length = 0;

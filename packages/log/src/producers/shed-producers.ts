@@ -1,7 +1,8 @@
 /**
- * When memory is short, a log evicts producers that may still retry a batch. It remembers only
- * their highest producer id, epoch and sequence number. A batch that exceeds any of these three
- * values cannot be such a retry.
+ * When memory is very short, a log evicts even producers that may still retry a batch. It could no
+ * longer recognise such a retry as a duplicate, so it must refuse any batch that may be one. For
+ * that, it remembers the highest producer id, epoch and sequence number that it has evicted. A
+ * batch that exceeds any of the three cannot be such a retry.
  *
  * The values are stored as a fake producer with one batch, whose timestamp field holds the highest
  * id. That way they expire like a producer, and need no change to the snapshot format.
@@ -9,7 +10,7 @@
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 
-/** The id of a fake producer, whose entry holds the highest id, epoch and sequence of early-evicted producers. */
+/** The id of a fake producer, whose state summarises all the active producers that were evicted to save memory. */
 export const SUMMARY_ID = -2 as ProducerId;
 
 export function summaryWith(

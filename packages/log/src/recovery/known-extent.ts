@@ -38,7 +38,7 @@ export interface ExtentFacts {
 }
 
 export interface KnownExtent {
-  /** The log starts at this offset or before. Undefined if unknown. */
+  /** The saved log start offset, if known. If the first segment starts above it, segments were lost. */
   readonly start: Offset | undefined;
   /**
    * Everything below this offset was synced, with its indexes, epochs and producer state. It is not

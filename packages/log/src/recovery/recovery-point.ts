@@ -42,8 +42,8 @@ export class RecoveryPoint {
     this.#offset = found.recoveryPoint;
     this.#isLowered = found.truncation !== undefined;
     this.#isEmptied = found.truncation?.isEmptied === true;
-    // `#written` is the recovery point that would survive a crash. If a `truncation-checkpoint`
-    // file exists, crash recovery would apply it and may get a lower recovery point. So assume 0.
+    // Start with 0 as the durable recovery point if the file `truncation-checkpoint` still exists.
+    // After a crash, that file could lower the recovery point below its current value.
     this.#written = this.#isLowered ? (0 as Offset) : found.recoveryPoint;
   }
 
@@ -70,8 +70,8 @@ export class RecoveryPoint {
   }
 
   /**
-   * Call it before truncating the log to `offset`. If that is below the recovery point, or below
-   * `known` (another offset that recovery expects the log to reach), durably records the
+   * Call it before truncating the log to `offset`. Crash recovery expects the log to reach both the
+   * recovery point and the offset `known`. If `offset` is below either, this durably records the
    * truncation, so that it is not mistaken for data loss. Throws a DiskError, or a LogError
    * `diskFull`, in which case nothing has changed.
    */
@@ -132,7 +132,7 @@ export class RecoveryPoint {
 export interface Truncation {
   /** The offset to which the log was truncated. Missing records from here on are not damage. */
   readonly to: Offset;
-  /** The log was emptied and may start at any offset. */
+  /** Whether the whole log was discarded, so that its checkpointed start offset no longer applies. */
   readonly isEmptied: boolean;
 }
 

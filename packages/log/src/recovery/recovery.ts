@@ -104,9 +104,9 @@ export const recoverLog = (options: RecoveryOptions, deps: RecoveryDeps): Steps<
   new Recovery(options, deps).run();
 
 /**
- * The highest offset at which a producer snapshot can be trusted after a crash; a later snapshot
- * may include truncated records. Offsets up to the first segment's base offset are safe too,
- * because retention deletes only committed records.
+ * Returns the highest offset at which a producer snapshot can be trusted after a crash. A snapshot
+ * above the recovery point may describe records that were truncated since. But one at or below the
+ * first segment's base offset is safe: retention deletes only committed records.
  */
 export const safeSnapshotOffset = (recoveryPoint: Offset, firstBase: Offset): Offset =>
   Math.max(recoveryPoint, firstBase) as Offset;
@@ -130,7 +130,7 @@ class Recovery {
   #hasDropped = false;
   /** Whether the broker stopped while it was deliberately emptying this log, so that missing files are not damage. */
   #isEmptied = false;
-  /** The offsets in the names of `N.synced` files, ascending. */
+  /** The base offsets of the segments that have a `.synced` marker file, which proves that they existed. Ascending. */
   #syncedSegments: Offset[] = [];
 
   constructor(options: RecoveryOptions, deps: RecoveryDeps) {
@@ -177,8 +177,8 @@ class Recovery {
     this.#known = this.#extent();
     const found = readTopicId(disk, directory);
     if (found !== undefined && found !== topicId) {
-      // If `durable-logs` lists this log with the expected topic id, `partition.metadata` is
-      // damaged. Otherwise the directory belongs to another topic.
+      // The directory has another topic id than expected. If the expected topic is known to have
+      // stored records here, the id is corrupt. Otherwise the directory belongs to another topic.
       const says = `partition.metadata has topic id ${found} instead of ${topicId}`;
       if (heldRecords === true) throw corrupt(directory, says);
       const message = `${directory} belongs to topic id ${found}, not ${topicId}: move it away`;
@@ -293,8 +293,8 @@ class Recovery {
   }
 
   /**
-   * Creates the log anew when its metadata or its only segment is missing: the directory was never
-   * synced, so nothing in it was acknowledged. Throws if the log is known to have had records.
+   * Re-creates a log that has no `partition.metadata` or no segment, as happens after a crash
+   * before its first sync. Throws instead if the log is known to have had synced records.
    */
   *#startAgain(bases: readonly Offset[]): Steps<RecoveredLog> {
     const { directory } = this.#options;
@@ -482,8 +482,8 @@ class Recovery {
    */
   *#resume(segment: Segment, recoveryPoint: Offset): Steps<boolean> {
     const start = yield* this.#starts.load(recoveryPoint);
-    // `.recovery` files above the recovery point are not reliable: their records may be truncated
-    // and replaced.
+    // Delete the `.recovery` files above the recovery point. They may describe records that have
+    // since been truncated and replaced by others.
     this.#hasDropped = this.#starts.truncateTo(recoveryPoint);
     if (start === undefined || start.baseOffset !== segment.baseOffset) return false;
     if (!(yield* segment.resumeAt(start))) {
@@ -499,8 +499,8 @@ class Recovery {
   }
 
   /**
-   * Writes a producer snapshot at the end of a recovered segment, as a roll does: retention may
-   * delete the segment before the next snapshot.
+   * Writes a producer snapshot at the end of a recovered segment, so that the state of the
+   * segment's producers is not lost when retention deletes the segment.
    */
   *#snapshotAt(end: Offset): Steps<void> {
     if (end < this.#replay.producers) return;

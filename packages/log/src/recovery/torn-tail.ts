@@ -42,10 +42,7 @@ const WINDOW_BYTES = 2 ** 20;
 const SEARCHED_BYTES = 2 ** 18;
 /** The search for zeroed disk sectors yields after checking this many sectors. */
 const PAUSE_SECTORS = 1_000;
-/**
- * A length above this cannot be that of a real batch: the highest limit of any version was 64 MiB
- * plus the header.
- */
+/** A larger batch size must be corrupt: no Relevo version has accepted batches much above 64 MiB. */
 const PLAUSIBLE_BATCH_BYTES_MAX = 2 ** 27;
 /** Offsets in a segment are 31-bit numbers relative to its base offset. */
 const SEGMENT_OFFSETS_MAX = 2 ** 31;
@@ -173,8 +170,8 @@ function* lacksSector(bad: BadBatch, window: FileWindow, end: number): Steps<boo
 }
 
 /**
- * A batch begins with `length` zero bytes. Returns true if they must come from a lost write, and
- * false if they could be the leading zeros of its base offset, which is at least `expected`.
+ * Whether `length` zero bytes at the start of a batch prove that a write was lost. They do not if
+ * the `expected` base offset, the batch's first field, itself begins with that many zero bytes.
  */
 function headIsMissing(expected: Offset, length: number): boolean {
   // The zeros cover the batch's length field, which is never zero in a valid batch.

@@ -246,9 +246,9 @@ export class LogRepair {
       if (writtenMs !== undefined) file.backdate(writtenMs);
       await file.sync();
       if (range !== undefined && isCurrent()) await this.#makeReadyFor(range);
-      // Restart the repair if a compaction has finished meanwhile. Otherwise the batches fetched
-      // from other replicas would land in a range that is recorded as compacted, without being
-      // compacted.
+      // The fetched batches may be uncompacted, so the next compaction must process them. If a
+      // compaction has meanwhile marked their offsets as done, it would skip them. So start the
+      // repair again.
       const isStale = range !== undefined && segment.gaps.compactedTo > range.compactedToMax;
       if (!isCurrent() || isStale) return INTERRUPTED;
       if ((await this.#compaction.replace([segment], file)) === undefined) return INTERRUPTED;

@@ -1,10 +1,8 @@
 /**
  * Fetches copies of this log's damaged batches from other replicas. A copy must be identical to the
- * original. How that is checked depends on whether either log was compacted at that offset:
- *
- *     neither log was compacted there   it has the expected offset and leader epoch, which together
- *                                       always identify the same record (invariant P2)
- *     one of them was                   also, the damaged bytes still show its offset, and its CRC or content
+ * original. In uncompacted logs, the same offset and leader epoch prove that (invariant P2). If
+ * either log was compacted at that offset, the copy is also compared with the damaged batch: the
+ * base offset must match, and so must either the CRC field or the content.
  *
  * Replicas compact at different times, so a peer may have other batches: see `peer-range.ts`.
  */

@@ -1,6 +1,7 @@
 /**
- * Gets the batches of a damaged range from replicas that may have compacted it differently. The result is
- * a mix of two logs, and each may rely on what it has removed elsewhere. So a peer's batch is refused if:
+ * Repairs a damaged offset range with batches from another replica (the peer), whose compaction may
+ * be ahead of or behind this log's. Mixing two such logs can be unsafe, so a batch is refused in
+ * these cases (left), because of what would happen (right):
  *
  *     this log has removed a tombstone that the peer has not applied    the deleted key would come back
  *     the peer has removed a tombstone that this log has not applied    the same
@@ -25,8 +26,8 @@ import type { Segment } from '../segment/segment.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
 /**
- * The batches from offset `start` on, as another replica has sent them for the repair of this log.
- * Batches below `offset` have been used already, and `rest` holds the unused batches.
+ * Another replica's reply to a request for its batches from offset `start` on. The repair has
+ * processed the reply up to `offset`, and `rest` holds the remaining batches.
  */
 interface Answer {
   readonly peer: RepairPeer;
@@ -41,8 +42,9 @@ interface Answer {
 
 export class PeerRange {
   /**
-   * The offsets below which compaction on the other replicas may have removed batches, transaction
-   * markers or tombstones. This log must save these limits before it uses those replicas' batches.
+   * The offsets below which the fetched data may lack batches, transaction markers or tombstones,
+   * because another replica has compacted it. They must be saved before the repaired segment is
+   * used.
    */
   limits: GapLimits = higherLimits(new Gaps(), {});
   /**
@@ -127,9 +129,9 @@ export class PeerRange {
   }
 
   /**
-   * Whether the peer is sure to have the commit or abort markers of the transactions that are open
-   * at this point of the repair. Compaction keeps a marker as long as any batch of its transaction
-   * remains, so this checks that the peer has one batch of each.
+   * Whether the other replica is sure to still have the commit or abort marker of each transaction
+   * that is open in the part of the log repaired so far. Compaction keeps a marker while any batch
+   * of its transaction remains, so it is enough to find one such batch on that replica.
    */
   async #hasMarkers({ peer, start, kept }: Answer): Promise<boolean> {
     const offsets = await this.#open.latestBatches();

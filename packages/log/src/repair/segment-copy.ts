@@ -37,9 +37,7 @@ export interface SegmentCopyOptions {
 
 export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLarge';
 
-/**
- * Where the repair of a damaged segment has stopped, if it could not complete its repaired copy.
- */
+/** Where the repair of a segment got stuck, because no other replica could supply a damaged batch. */
 export interface CopyStop {
   /** The file position and offset of the first damaged batch that the repair could not replace. */
   readonly place: Boundary;

@@ -18,10 +18,7 @@ const CRC_WINDOW_BYTES = 2 ** 20;
 /** For batches above this size only the header is read. */
 const SKIPPED_BATCH_BYTES = 16_384;
 const HEADER_WINDOW_BYTES = 512;
-/**
- * A scan pauses after this many checked bytes or `PAUSE_BATCHES` batches, which take less than a
- * millisecond.
- */
+/** A scan yields after verifying this many bytes, so that it does not block the event loop. */
 const PAUSE_BYTES = 2 ** 16;
 const PAUSE_BATCHES = 500;
 

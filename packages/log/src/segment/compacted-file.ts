@@ -76,9 +76,9 @@ export class CompactedFile {
     else this.#waiting.push({ original: batch, result: undefined });
   }
 
-  /** Appends `result`, the compacted form of the batch `original`. It is a promise during compression. */
+  /** Appends `result`, the compacted form of `original`. Pass a promise if the result is still being compressed. */
   async addChanged(original: Uint8Array, result: Uint8Array | Promise<Uint8Array>): Promise<void> {
-    // Only one batch is compressed at a time.
+    // First write the previous batch, which may still be being compressed.
     if (this.#waiting.length > 0) await this.settle();
     if (result instanceof Promise) {
       this.#waiting.push({ original, result });
@@ -166,7 +166,7 @@ export class CompactedFile {
     this.#file.close();
   }
 
-  /** Removes the file, unless it has been renamed. */
+  /** Closes and deletes the temporary file. If it was already renamed to become a segment, that segment stays. */
   discard(): void {
     this.#file.close();
     this.#disk.remove(this.path);

@@ -58,7 +58,7 @@ export class Durability {
   #isNew = false;
   #firstSegmentIsDurable = true;
   #end: Offset;
-  /** Everything below this offset will be durable when the current `run` ends. */
+  /** Everything below this offset will be durable when the sync in progress has finished. */
   #runEnd: Offset;
   /** Segments that were truncated since the last `run` began. */
   #truncated: readonly Segment[] = NONE;

@@ -68,9 +68,8 @@ export class IndexCheck {
 }
 
 /**
- * Whether the stored index has lost its last entries. Having fewer entries does not prove that,
- * because `index.interval.bytes` may have changed. So its last entry must also match the rebuilt
- * index.
+ * Whether the stored offset index looks like the rebuilt one with its end cut off. Having fewer
+ * entries is not enough, because it may have been written with a larger `index.interval.bytes`.
  */
 function isShortened(stored: OffsetIndex, rebuilt: OffsetIndex): boolean {
   if (stored.entries >= rebuilt.entries) return false;

@@ -99,9 +99,9 @@ export class LogFiles {
   /** Whether this many bytes can be appended without creating files first. */
   acceptsNow(bytes: number): boolean {
     if (this.#isMade) return true;
-    // Once creation of the log's directory has begun, appends must wait for the files. If they went
-    // only to the shared journal, a restart would lose them: it would find the directory and use
-    // that.
+    // A new log can store appends in the shared journal alone, but only until its directory may
+    // exist. A restart that finds the directory ignores those journal entries, so the appends would
+    // be lost.
     const memory = this.#isBegun ? undefined : this.#host.deps.journal?.journalBackedMemory;
     return memory?.acceptsNow(bytes, this.#journalBacked) ?? false;
   }

@@ -99,9 +99,9 @@ export class LogHealth {
   }
 
   /**
-   * Takes the log offline and returns the error to throw. `during` names the failed operation.
-   * After a failed write or sync, the log's files are also marked as untrustworthy, unless it was
-   * only a write that found the disk full.
+   * Takes the log offline and returns the error to throw. If a write or sync has failed, it also
+   * reports that the log's data may not be on the disk. A write that merely found the disk full
+   * does not count.
    */
   fail(what: string, cause: unknown, during: 'read' | 'write' | 'sync' = 'write'): LogError {
     const isDisk = cause instanceof DiskError && (cause.code !== 'FULL' || during === 'sync');

@@ -22,7 +22,7 @@ import type { Decompressor, TimestampedOffset } from './time-lookup.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-/** What the reads need of the log. */
+/** The parts of a partition's log that the reading code uses. */
 export interface ReadHost {
   readonly directory: string;
   readonly segments: SegmentList;
@@ -35,7 +35,7 @@ export interface ReadHost {
   };
   /** The leader epoch of the record at `offset`; -1 if unknown. */
   epochAt(offset: number): number;
-  /** The readable offsets. Throws if the log is not online. */
+  /** Returns the local log start offset and the log end offset. Throws if the log is not online. */
   range(): { readonly start: Offset; readonly end: Offset };
   /**
    * Whether the log has files of its own. A new log is at first stored only in the shared journal.

@@ -39,7 +39,7 @@ export interface ScrubHost {
   readonly deps: { readonly disk: Disk; readonly crc32c: Crc32c; readonly logger: Logger };
   /** The leader epoch of the record at `offset`; -1 if unknown. */
   epochAt(offset: number): number;
-  /** The readable offsets. Throws if the log is not online. */
+  /** Returns the local log start offset and the log end offset. Throws if the log is not online. */
   range(): { readonly start: Offset; readonly end: Offset };
   syncedEnd(): Offset;
   /** False while the log has no files of its own. */
@@ -81,7 +81,7 @@ interface Place {
   position: number;
   /** The base offset that the next batch should have. Undefined if no preceding batch has been read. */
   expected: Offset | undefined;
-  /** Minimum size of the next read: the size of the batch at `position`. */
+  /** The minimum number of bytes for the next read. It is raised if a batch did not fit into the previous read. */
   atLeast: number;
   /**
    * Whether `position` came from the segment's offset index, and no valid batch has been read there
@@ -96,7 +96,7 @@ export class LogScrub {
   readonly #host: ScrubHost;
   readonly #check: BatchCheck;
   readonly #queue: Segment[];
-  /** Segments whose indexes were already rebuilt once. */
+  /** The segments whose indexes were rebuilt after a failed check. A second failure counts as damage to the log. */
   readonly #reindexed = new Set<Segment>();
   #place: Place | undefined;
   /** The segment that is being opened or read. */
@@ -161,7 +161,7 @@ export class LogScrub {
     const { segment } = this.#place ?? {};
     if (this.#place !== undefined && this.#isStale(this.#place)) {
       this.#leave();
-      // After a truncation, read what is left of the segment from its start.
+      // The log was truncated or compacted meanwhile, so check this segment again from its start.
       if (segment !== undefined) this.#queue.unshift(segment);
     }
     while (this.#place === undefined) {

@@ -37,10 +37,7 @@ export interface RecoveryOptions {
    * if the first segment starts above this offset, segments were lost.
    */
   readonly startProof?: Offset | undefined;
-  /**
-   * The checkpointed high watermark. Everything below it was synced, so it stands in for a lost
-   * recovery point. Default: unknown.
-   */
+  /** The checkpointed high watermark, if known. Recovery assumes that all records below it were synced. */
   readonly highWatermark?: Offset | undefined;
   /**
    * Whether an operator has accepted data loss. Recovery then keeps the records before the first
@@ -61,7 +58,7 @@ export interface PartitionLogOptions extends RecoveryOptions {
 }
 
 export interface PartitionLogDeps {
-  /** A log without a journal keeps small appends in memory until `writeOffLoop` or a sync. Default: false. */
+  /** Whether to buffer small appends in memory until the next sync, even without a journal. Default: false. */
   readonly buffersAppends?: boolean;
   readonly disk: Disk;
   readonly crc32c: Crc32c;
@@ -147,7 +144,7 @@ export interface Duplicate {
   readonly kind: 'duplicate';
   readonly baseOffset: Offset;
   readonly nextOffset: Offset;
-  /** The latest timestamp of the original batch. */
+  /** The maximum record timestamp of the batch that is already in the log. */
   readonly timestamp: number;
 }
 

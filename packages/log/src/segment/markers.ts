@@ -18,7 +18,7 @@ export const EPOCH_BUMP_VERSION = 2;
  */
 const MARKER_BYTES_MAX = 96;
 
-/** What the record of a marker says. */
+/** The content of a transaction marker's control record. */
 export interface Marker {
   readonly result: 'commit' | 'abort';
   readonly coordinatorEpoch: number;

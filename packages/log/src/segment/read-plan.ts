@@ -41,7 +41,7 @@ export interface ReadRequest extends BatchCheck {
 /** The file or the index is damaged. */
 export class ReadFault extends Error {
   override readonly name = 'ReadFault';
-  /** Whether the read began at a position from the offset index. If so, only the index may be corrupt. */
+  /** Whether the failed read relied on an index entry. If so, the index may be wrong and the segment intact. */
   readonly byIndex: boolean;
 
   constructor(message: string, byIndex: boolean) {
@@ -56,8 +56,8 @@ export class ReadPlan {
   readonly #request: ReadRequest;
   readonly #end: number;
   /**
-   * How many bytes to read beyond the returned batches, where compaction may have left offset gaps.
-   * They hold the next batch's base offset, against which the last returned batch is checked.
+   * How many extra bytes to read in a compacted log, to see the base offset of the following batch.
+   * The CRC does not cover base offsets, so a batch is checked for overlap with the following one.
    */
   readonly #ahead: number;
   #byIndex: boolean;
@@ -66,7 +66,7 @@ export class ReadPlan {
    * position came from an index entry, which gives only the batch's last offset.
    */
   #base: Offset | undefined;
-  /** Last offset of the batch at `position`, if the position came from the index. */
+  /** The last offset that the next batch must have, according to the offset index. Unset if no entry was used. */
   #last: number | undefined;
   /** The caller must next read `length` bytes of the file from this position. */
   position: number;

@@ -75,8 +75,8 @@ export class SegmentIndexes {
   }
 
   /**
-   * Rewinds both indexes to just before the last indexed batch below `endOffset`. Returns that
-   * batch's file position. The caller must index the batches from there on again.
+   * Removes the index entries from `endOffset` on, and the last offset index entry before them.
+   * Returns the byte position in the segment from which the caller must index the batches again.
    */
   rewind(endOffset: number): number {
     const last = this.offsets.floor(endOffset - 1);

@@ -124,7 +124,7 @@ export class SegmentList {
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
     if (offset <= this.first.baseOffset) return offset;
     const end = this.of((offset - 1) as Offset).endBelow(offset, crc32c);
-    // If the log will be truncated at the lower offset `end`, verify the batches before `end` too.
+    // The log would end below `offset`, so repeat the check for damage at that lower offset.
     return end === offset ? end : this.endBelow(end, crc32c);
   }
 
@@ -147,8 +147,8 @@ export class SegmentList {
     durability.releaseJournaled();
     if (active.sizeBytes > 0) durability.truncated(active, end);
     else {
-      // The active segment is empty now, so the next append cannot roll to a new segment: that
-      // would have the same file name. Sync the truncation before this file is written again.
+      // If a file is appended to before its truncation is synced, a power cut can mix old and new
+      // bytes. Rolling the segment avoids that, but an empty segment cannot be rolled, so sync it.
       active.file().datasyncNow();
       durability.lower(end);
     }

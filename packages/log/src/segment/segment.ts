@@ -259,9 +259,9 @@ export class Segment {
   }
 
   /**
-   * Loads the segment's indexes from a saved starting point, so that crash recovery can skip the
-   * batches before `start.offset`. Returns false if the saved data does not match the segment file;
-   * the caller must then `scan` the whole segment.
+   * Loads the segment's indexes from the content of a `.recovery` file, so that crash recovery can
+   * skip the batches before `start.offset`. Returns false if that content does not match the
+   * segment. The caller must then scan the whole segment.
    */
   *resumeAt(start: RecoveryStart): Steps<boolean> {
     const { position, offset } = start;
@@ -431,9 +431,9 @@ export class Segment {
   }
 
   /**
-   * Durably truncates a sealed segment at the next segment's base offset. Bytes beyond that offset
-   * are left from an earlier truncation that a power cut has undone. Returns false if no batch ends
-   * at that offset.
+   * Durably removes any batches of this segment that overlap the next segment. A power cut during a
+   * truncation or compaction can leave such batches behind. Returns false if no batch ends exactly
+   * where the next segment starts.
    */
   *cutToNext(): Steps<boolean> {
     yield* this.prepareIndexes();
@@ -458,8 +458,8 @@ export class Segment {
    * only whole batches. Throws a LogError if a batch near `offset` is damaged.
    */
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
-    // Start at an index entry below `offset`: one at `offset` itself would not show where the
-    // previous batch ends.
+    // Start the scan at a batch that lies wholly below `offset`, so that it is sure to see the last
+    // batch that the truncation keeps.
     const { position: from, base, last } = this.indexes.placeOf(offset - 1);
     let end = base;
     let isReached = false;
@@ -511,8 +511,9 @@ export class Segment {
   *#rebuildSteps(): Steps<void> {
     this.#hints = undefined;
     const { indexes, end } = yield* this.#buildSteps();
-    // Keep the old indexes if a damaged batch has stopped the rebuild. The incomplete new indexes
-    // would lack the batches after the damage, so retention would delete those batches too early.
+    // Keep the old indexes if a damaged batch has stopped the rebuild. The new time index would
+    // lack the later timestamps, so the segment would look older and retention would delete it too
+    // early.
     if (end < this.#nextOffset && this.#indexes !== undefined) return;
     this.#indexes = indexes;
     this.#indexesChanged = true;

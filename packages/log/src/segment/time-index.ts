@@ -76,10 +76,7 @@ export class TimeIndex {
     this.#entries++;
   }
 
-  /**
-   * Returns the last index entry whose timestamp is at most `timestamp`. No batch before that
-   * entry's offset has a later timestamp than the entry.
-   */
+  /** Returns the last index entry whose timestamp is at most `timestamp`, if there is one. */
   floor(timestamp: number): TimeIndexEntry | undefined {
     let low = 0;
     let high = this.#entries;

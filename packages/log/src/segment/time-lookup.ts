@@ -33,9 +33,9 @@ export interface WantedRecord {
 }
 
 /**
- * Finds the segment's first record with the wanted timestamp or a later one. Without a codec,
- * returns the first offset of a compressed batch, so the reader starts slightly too early. Checks
- * all batches on the way, because a damaged one could make the result skip records. Throws a
+ * Finds the segment's first record with the wanted timestamp or a later one. If that record is in a
+ * compressed batch and no codecs are given, returns the batch's first offset instead. Verifies
+ * every batch that it reads, because a corrupt timestamp could make it skip records. Throws a
  * BatchError for invalid batches, and a ReadFault if data or the index is damaged.
  */
 export async function firstRecordSince(
@@ -178,10 +178,7 @@ function checkEntry(entry: TimeIndexEntry, header: BatchHeader): void {
   );
 }
 
-/**
- * Finds the batch's first record with the wanted timestamp or a later one. Undefined if compaction
- * has removed it, or if it is below the log start.
- */
+/** Finds the batch's first record that has at least the wanted timestamp and is not below the log start offset. */
 async function firstIn(
   batch: Uint8Array,
   header: BatchHeader,

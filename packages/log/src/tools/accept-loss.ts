@@ -40,7 +40,7 @@ const SECTOR_BYTES = 512;
 export interface AcceptedLoss {
   readonly name: string;
   readonly directory: string;
-  /** Bytes rewritten. */
+  /** The total size of the log's files that were replaced with freshly synced copies. */
   readonly bytes: number;
 }
 
@@ -62,8 +62,8 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
   const isOffline = (name: string): boolean => {
     const [why, log] = [failed.get(name)?.why, parsePartitionName(name)];
     if (why === undefined || log === undefined) return false;
-    // The status `cut` only says that recovery has truncated the log, not whether the log is
-    // offline. So treat such a log as offline only if its files are damaged.
+    // `cut` means that crash recovery has truncated the log. Such a log is usually still online, so
+    // count it as offline only if its files are damaged.
     return why !== 'cut' || hasDamage(view, `${root}/${directories.of(log)}`);
   };
   const wrong = names.find((name) => !isOffline(name));
@@ -88,7 +88,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
       writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));
     }
     const bytes = rewrite(disk, directory, why === 'other' || why === 'cut');
-    // Replay the journal into the fresh copies of the files: the originals may have had bad
+    // Replay the journal only after the files were copied, because the originals may have bad
     // sectors.
     if (journaled?.isJournalBacked === false) runNow(replay(journaled, target));
     failed.set(name, { topicId, why: 'accepted' });
@@ -128,7 +128,8 @@ function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
     }
     bytes += copy(disk, `${directory}/${name}`);
   }
-  // Tell the next start that any record may be missing, whatever the checkpoints say about the log.
+  // Record a truncation to offset 0, so that the next start does not report missing records as
+  // lost.
   replaceFileNow(disk, `${directory}/${TRUNCATION_FILE}`, encodeCheckpoint(['to 0', 'anew']));
   return bytes;
 }

@@ -60,7 +60,7 @@ export interface Finding {
   /** `note`: harmless, or repaired at the next start. */
   readonly severity: 'damage' | 'note';
   readonly path: string;
-  /** Position in the file, if there is one. */
+  /** The byte position of the problem in the file. Absent if it concerns the whole file or directory. */
   readonly position?: number;
   readonly message: string;
 }
@@ -256,7 +256,7 @@ class Verification {
    */
   #readFrom: Offset = 0 as Offset;
   readonly #unreadable: OffsetRange[] = [];
-  /** The offset after the last intact batch, and the value that the counter `#damages` had at that batch. */
+  /** The offset after the last intact batch, and how many cases of damage had been found up to that batch. */
   #intact: { readonly to: Offset; readonly damages: number } = { to: 0 as Offset, damages: 0 };
   #damages = 0;
   #brokenAt: Offset | undefined;
@@ -500,7 +500,8 @@ class Verification {
 
   #judgeIndex(index: IndexCheck, isLast: boolean): void {
     const { path, verdict } = index;
-    // The index files of the last segment are only written on close, so they may be missing or old.
+    // The last segment's index files are written only at shutdown, so it is normal if they are
+    // missing.
     if (verdict === 'right' || (isLast && verdict === 'missing')) return;
     if (verdict === 'missing') this.#note(path, 'missing; it will be rebuilt when needed');
     else if (isLast)
@@ -578,7 +579,10 @@ class IndexCheck {
   #next = 0;
   #fault: string | undefined;
 
-  /** `compare` returns 'later' if the entry belongs to a later batch, 'right', or what is wrong. */
+  /**
+   * `compare` checks an index entry against a batch. It returns 'right' if they match, 'later' if
+   * the entry belongs to a later batch, and otherwise an error message.
+   */
   constructor(
     path: string,
     exists: boolean,
