@@ -32,9 +32,9 @@ export function* decideActivation(
         `"${command.clusterId}": correct cluster.id, or give the node an empty data directory`,
     );
   }
-  // Feature levels are normally raised only after all nodes were asked whether they support them.
-  // Skip that for a new cluster, which has no older nodes, and for --force-new-cluster, whose
-  // metadata records need a higher feature level at once.
+  // Set the feature levels at once, without first asking all nodes which levels they support. A new
+  // cluster has no older nodes to ask. After --force-new-cluster, the leader epoch records below
+  // cannot be written without the feature level.
   const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
   if (startsAnew) records.push(...levelRecords(image, command.features ?? new Map()));
   const firstLevel =
@@ -74,9 +74,9 @@ export function* decideActivation(
 const EPOCHS_PASSED = 1_000_000;
 
 /**
- * Whether `--force-new-cluster`, which can lose metadata changes, may have been used since leader
- * epoch `sinceEpoch`. That option adds `EPOCHS_PASSED` to the last leader epoch in the surviving
- * metadata. That epoch may be below `sinceEpoch`, so a difference of half as much already counts.
+ * Whether the cluster may have lost metadata through `--force-new-cluster` since leader epoch
+ * `sinceEpoch`. That option makes leader epochs jump by `EPOCHS_PASSED`. Half that jump is enough
+ * evidence, because the jump may have started from an outdated epoch below `sinceEpoch`.
  */
 export const mayLackChanges = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
   leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;

@@ -65,9 +65,8 @@ export function decideChangeArchive(
 }
 
 /**
- * A restore pauses retention for a while, and the pause is stored in each partition's archive
- * pointer. A reset of the archive clears all pointers, so this returns records that set the pauses
- * again.
+ * Returns metadata records that keep retention paused for partitions recently restored from a
+ * backup. They are needed because a reset of the object store's metadata also erases those pauses.
  */
 const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): PointerChange[] =>
   [...pointers].flatMap(([topicId, ofTopic]) =>

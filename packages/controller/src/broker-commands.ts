@@ -135,8 +135,7 @@ function doubts(
   defaults: ClusterDefaults,
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];
-  // Find the partitions in which `decided`, the metadata records so far, already replaces the
-  // crashed broker through an unclean election.
+  // Find the partitions whose ISR this command has already changed. They are skipped below.
   const replaced = new Set(
     decided.flatMap((one) =>
       one.kind === 'partitionChange' && one.isr !== undefined
@@ -165,10 +164,9 @@ function doubts(
 }
 
 /**
- * Throws if a broker registers with an outdated copy of its data directory, which may lack
- * acknowledged records. A data directory lists an id for every start of the broker, so an outdated
- * copy lacks the id of the last start that registered. Ids of later starts that never registered
- * are harmless.
+ * Throws if a broker registers with an outdated copy of its data directory, such as an old disk
+ * snapshot, which may lack acknowledged records. Each broker start adds an id to the directory. So
+ * a directory is outdated if it lacks the id with which the broker last registered.
  */
 function checkNewest(known: BrokerImage, command: RegisterBroker): void {
   const { brokerId, directoryId, incarnations } = command;
@@ -261,8 +259,8 @@ export function* decideShutdown(
 }
 
 /**
- * Number of leaderships that a stopping broker must still hand over: those that another replica can
- * take once it is in sync. The other partitions will go offline with the broker in any case.
+ * Counts the partitions that a stopping broker still leads, and that have a replica on another live
+ * broker. Its other partitions have no possible successor, so its shutdown need not wait for them.
  */
 export function leadershipsToMove(image: ClusterImage, brokerId: BrokerId): number {
   let count = 0;
@@ -291,8 +289,8 @@ function current(
 }
 
 /**
- * Returns the per-partition rule that elects new leaders in place of the `leaving` brokers, and
- * removes those brokers from ISRs. An ISR without any other live member is left unchanged.
+ * Returns the change to apply to each partition when the `leaving` brokers stop or are fenced: they
+ * lose leadership, and are removed from the ISR unless it has no other live member.
  */
 function withdraw(
   image: ClusterImage,

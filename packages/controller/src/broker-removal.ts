@@ -33,8 +33,8 @@ export function decideRemoval(
       `broker ${brokerId} is running at ${broker.peerAddress}: stop it first, or it would register again`,
     );
   }
-  // Purge the deleted but still restorable topics that have replicas on the broker. Operators
-  // delete a broker's last topics in order to remove it, so these must not block the removal.
+  // Deleted topics keep their replicas for a while, so that the deletion can be undone. Purge those
+  // that have a replica on this broker, because a broker with replicas cannot be removed.
   const purges = [...image.hiddenTopics.values()]
     .filter(({ partitions }) => partitions.some(({ replicas }) => replicas.includes(brokerId)))
     .map(({ id }): MetadataRecord => ({ kind: 'topicRemoval', topicId: id }));

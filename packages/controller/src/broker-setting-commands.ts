@@ -30,7 +30,7 @@ export function decideAlterBrokerSettings(
   const { brokerId, set, unset } = command;
   checkBrokerSettingsLevel(image);
   const present = image.brokerSettings.get(brokerId);
-  // Settings can be unset even for an unknown node: a removed controller may have left some behind.
+  // Allow removing the settings of a node that no longer exists, such as a former controller.
   if (set.size > 0 || present === undefined) checkKnown(image, command);
   const wanted = new Map([...set, ...unset.map((name) => [name, undefined] as const)]);
   const records = [...wanted]

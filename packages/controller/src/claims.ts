@@ -16,8 +16,8 @@ import type { ChangeClaim } from './parts/claims.ts';
 import { validateRecord } from './records.ts';
 
 /**
- * The most resource paths, such as `replicas/orders/3/`, that one admin change locks
- * optimistically. A change that touches more locks their common prefix instead.
+ * The most resource paths, such as `replicas/orders/3/`, that one admin change can lock. Above this
+ * limit, only the common prefix of the paths is locked, such as `replicas/orders/`.
  */
 const SUBJECTS_MAX = 100;
 const SUBJECT_LENGTH_MAX = 300;
@@ -25,9 +25,8 @@ const SUBJECT_LENGTH_MAX = 300;
 export type SubjectPath = readonly (string | number)[];
 
 /**
- * Turns the resource paths that an admin change touches into the keys of its optimistic locks
- * (subjects), such as `replicas/orders/3/`. The locks may cover more than the paths, but never
- * less.
+ * Returns the lock keys for the resources that an admin change touches: `['replicas', 'orders', 3]`
+ * becomes `replicas/orders/3/`. If there are too many keys, their common prefix replaces them.
  */
 export function subjectsOf(paths: readonly SubjectPath[]): string[] {
   const subjects = new Set(
@@ -66,9 +65,9 @@ export function decideClaim(
 
 function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChange): number {
   const [oldest = ''] = claims.keys();
-  // Only the latest `CLAIMS_KEPT` claims (optimistic locks of admin changes) are kept. If the list
-  // is full, a dropped claim may conflict with this change. So assume a conflict at the sequence
-  // number of the oldest remaining claim.
+  // The metadata keeps only the locks of recent admin changes. If older locks may have been
+  // dropped, one of them could have conflicted with this change. To be safe, treat the oldest
+  // remaining lock as a conflict.
   let last = claims.size < CLAIMS_KEPT ? 0 : (claims.get(oldest)?.sequence ?? 0);
   claims.forEach((claim) => {
     if (claim.digest !== digest && overlaps(subjects, claim.subject)) last = claim.sequence;

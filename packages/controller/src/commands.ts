@@ -43,10 +43,7 @@ export interface ClusterDefaults {
   /** The most replicas that users may put on one broker (`max.broker.partitions`). Default: no limit. */
   readonly replicasPerBrokerMax?: number | undefined;
   readonly topic: TopicSettings;
-  /**
-   * Returns these defaults, overridden by the cluster-wide broker settings in `image`. If absent,
-   * such settings do not affect the defaults.
-   */
+  /** Returns these defaults after applying the dynamic, cluster-wide broker settings in `image`. */
   readonly at?: (image: BrokerSettingsState) => ClusterDefaults;
 }
 
@@ -105,12 +102,9 @@ export interface RegisterBroker {
   readonly peerAddress: string;
   readonly rack: string;
   readonly listeners: readonly ListenerAddress[];
-  /**
-   * Whether the broker's previous process is known to be gone: its session with the controller has
-   * ended, or it cannot be alive any more.
-   */
+  /** Whether the previous process with this broker id counts as stopped, for example because its session expired. */
   readonly predecessorGone: boolean;
-  /** The last run ended cleanly. Otherwise unsynced records (flush.mode=os) may be lost. */
+  /** Whether the broker's last shutdown was clean. After a crash, topics with flush.mode=os may lack records. */
   readonly wasCleanShutdown: boolean;
   readonly supportedFeatures: SupportedFeatures;
 }
@@ -128,9 +122,9 @@ export interface OfBroker {
 }
 
 /**
- * Fences several brokers in one decision. Brokers that are found dead together must be fenced
- * together. Otherwise the first would leave an ISR that still satisfies `min.insync.replicas`, and
- * so would not be remembered as an eligible leader.
+ * Fences several brokers at once. If that shrinks an ISR below `min.insync.replicas`, all of them
+ * become eligible leader replicas (KIP-966). If they were fenced one by one, the first might not,
+ * because the ISR could still be large enough without it.
  */
 export interface FenceBrokers {
   readonly kind: 'fenceBrokers';
@@ -183,10 +177,7 @@ export interface RetireBroker {
 export interface AlterBalancer {
   readonly kind: 'alterBalancer';
   readonly change: Partial<BalancerImage>;
-  /**
-   * A precondition: the command takes effect only if the kind of rebalance that is running
-   * (`BalancerImage.rebalance`) is still this one. Default: no precondition.
-   */
+  /** If set, the command is ignored unless the balancer's `rebalance` state still has this value. */
   readonly ifRebalance?: BalancerImage['rebalance'];
 }
 
@@ -235,8 +226,8 @@ export interface DeleteTopic {
 }
 
 /**
- * Identifies one deletion of a topic, by its time. A restore or purge that names it is refused if
- * the topic has since been restored and deleted again.
+ * Identifies one deletion of a topic. The time is needed because a topic can be deleted, restored
+ * and deleted again: a delayed request to undo or purge the first deletion must then be refused.
  */
 export interface DeletionRef {
   readonly topicId: Uuid;
@@ -451,7 +442,7 @@ export interface ElectFirst {
 }
 
 export interface ElectFirstAnswer {
-  /** Whether more new partitions are ready to get their first leader, so that the command should be repeated. */
+  /** Whether more new partitions are ready for their first leader election. If so, run the command again. */
   readonly isMore: boolean;
 }
 
@@ -523,7 +514,7 @@ export interface ClaimChange {
 export interface ClaimChangeAnswer {
   /** The sequence number of the admin change that conflicts with this one; 0 if there is no conflict. */
   readonly conflict: number;
-  /** The sequence number of the cluster's latest admin change. Without a conflict, that is the caller's change. */
+  /** The sequence number given to this admin change or, after a conflict, that of the latest accepted change. */
   readonly sequence: number;
 }
 
@@ -552,7 +543,7 @@ export interface ChangeArchive {
    */
   readonly scope: ArchiveScope | undefined;
   readonly record: ArchiveChange | PointChange;
-  /** Allows starting over with an empty archive, even if tiered records that are on no broker's disk are then lost. */
+  /** Allows resetting the object store's metadata even if that loses records that exist only in tiered storage. */
   readonly dropsRemoteParts?: boolean;
 }
 
@@ -561,7 +552,7 @@ export interface TopicFromPoint {
   readonly topicId: Uuid;
   readonly name: string;
   readonly pointers: readonly ArchivePointer[];
-  /** The restored topic's new timeline: a branch of its history that begins at the restore point. */
+  /** The restored topic's new timeline (history id), which tells consumers that its offsets may be reused. */
   readonly timeline: Timeline;
 }
 

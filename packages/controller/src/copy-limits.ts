@@ -1,8 +1,7 @@
 /**
- * Computes the rate limits for a leader's copying to the new replicas of reassignments: the
- * reassignment's own limit, and Kafka's replication throttles. Several leaders may share one limit.
- * Each takes a part in proportion to the copies that it leads according to the metadata, so the
- * leaders need not coordinate.
+ * Computes how fast a leader may copy its logs to the new replicas of reassignments. The limits are
+ * the reassignment's own rate and Kafka's replication throttles. Leaders divide a shared limit
+ * without talking to each other: one that feeds 2 of 5 new replicas uses 2/5 of the rate.
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';

@@ -1,8 +1,8 @@
 /**
- * Marks a slow broker as degraded, or clears that mark. Degrading only moves leadership away. The
- * new leaders remove the broker from their ISRs later, once it knows that it no longer leads. If it
- * were removed at once, they could commit records without it while it still acts as the leader, and
- * it would report stale end offsets to clients (invariant P7).
+ * Marks a slow broker as degraded, which moves its leaderships to other brokers, or clears that
+ * mark. The slow broker stays in the ISRs until it has learned that it no longer leads. Otherwise
+ * the new leaders could commit records without it, while it still answers clients as the leader,
+ * with outdated end offsets (invariant P7).
  */
 import { ApiError } from '@relevo/base/errors';
 import { registeredBroker } from './broker-removal.ts';

@@ -131,10 +131,7 @@ export interface ElectionRules {
   minIsr(partition: Assignment): number;
   readonly racks: RackPolicy;
   readonly isDegraded: (id: BrokerId) => boolean;
-  /**
-   * Whether a reassignment that removes a present or former leader needs the current leader's
-   * consent to complete. True from the feature level at which all brokers can give that consent.
-   */
+  /** Whether the cluster's feature level lets the partition leader decide when a reassignment completes. */
   readonly handsOver: boolean;
 }
 
@@ -222,9 +219,8 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const elrChanged = !sameMembers(elr, image.elr);
   const offlineChanged = !sameMembers(offline, image.offline);
   const isReassigned = assignment !== image && !sameAssignment(assignment, image);
-  // Removing a replica starts a new leader epoch. A removed replica deletes its log, so if it is
-  // added again, the leader must not count the offsets that the replica reported before its
-  // removal.
+  // Removing a replica starts a new leader epoch, so that the leader forgets how far that replica
+  // had fetched. The replica deletes its log, so that offset would be wrong if it were added again.
   const removes = isReassigned && image.replicas.some((id) => !replicas.includes(id));
   const isNewEpoch = leader !== image.leader || unclean || removes;
   if (!isrChanged && !elrChanged && !offlineChanged && !isNewEpoch && !isReassigned)
@@ -245,9 +241,9 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
 type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
 
 /**
- * Whether a reassignment may remove this in-sync replica only at the leader's request. That is so
- * if the replica might believe that it is the leader. After its removal, records would be committed
- * without it, and it would report a stale end offset to clients (invariant P7).
+ * Whether a reassignment needs the leader's approval to remove broker `id` from the ISR. It does if
+ * that broker may still believe that it leads: once outside the ISR, it would miss new records, and
+ * report outdated end offsets to clients (invariant P7).
  */
 export const mustHandOver = (id: BrokerId, { image, conditions, rules }: Circumstances): boolean =>
   rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);

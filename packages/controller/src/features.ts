@@ -104,14 +104,14 @@ export const JOURNAL_LEVEL = 10;
 export const HTTP_LEVEL = 10;
 
 /**
- * From this level on, a reassignment that removes a present or former leader completes only with
- * the current leader's consent.
+ * From this feature level on, a reassignment needs the partition leader's approval to remove a
+ * replica that may still believe that it leads.
  */
 export const HAND_OVER_LEVEL = 12;
 
 /**
- * From this level on, the quorum remembers decommissioned voters that no node could replace, so
- * that it can replace them later.
+ * From this feature level on, if a quorum voter is decommissioned and no node can replace it, the
+ * vacancy is recorded and filled later.
  */
 export const VACANT_VOTES_LEVEL = 12;
 
@@ -148,7 +148,7 @@ export const MQTT_EPOCHS_LEVEL = 12;
 /** From this level on, a deleted topic can be kept and restored. */
 export const UNDO_LEVEL = 13;
 
-/** The feature level for tiered storage and backups. Older leaders would miss the records in the object store. */
+/** The feature level for tiered storage and backups. Older brokers cannot read from the object store. */
 export const ARCHIVE_LEVEL = 13;
 
 /** From this feature level on, the schema registry works, and all brokers can validate records against schemas. */
@@ -160,7 +160,7 @@ export const SCHEMAS_LEVEL = 14;
  */
 export const ZONES_LEVEL = 14;
 
-/** From this level on, the cluster has mirrors. An older leader would let clients write to their topics. */
+/** The feature level for mirroring other clusters. Older brokers would let clients write to mirrored topics. */
 export const MIRRORS_LEVEL = 15;
 
 /**
@@ -172,7 +172,7 @@ const STORE_UPKEEP_LEVEL = 16;
 export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
-/** From this feature level on, a leader can be asked where a leader epoch ends, or where a deleted topic ends. */
+/** From this feature level on, offset lookups can ask for the end offset of a leader epoch or a deleted topic. */
 export const HIDDEN_ENDS_LEVEL = 18;
 
 /** From this level on, the controller takes several admin changes in one call. */

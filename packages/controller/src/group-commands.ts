@@ -13,10 +13,7 @@ import type { GroupRecord, GroupSettingRecord } from './parts/groups.ts';
 
 /** The most groups that can have settings of their own. Every node keeps those in memory. */
 export const GROUPS_WITH_SETTINGS_MAX = 10_000;
-/**
- * Limit for the total size of all group settings, in characters: the group ids, names, values and
- * owners in a snapshot.
- */
+/** The limit on the total size of all groups' settings in the cluster metadata, in characters. */
 const SETTINGS_SIZE_MAX = 4_000_000;
 
 /** Throws UNSUPPORTED_VERSION while some nodes of the cluster cannot serve share groups. */

@@ -11,7 +11,7 @@ import { boolean, byName, defaultsOf, integer, ofKind, oneOf } from './setting-r
 import type { Setting, SettingRow, ValuesOf } from './setting-rows.ts';
 import type { DescribedSetting } from './topic-config.ts';
 
-/** Where a group starts in a partition that it has not read before. */
+/** Where a share group starts in a partition that it has not read before (`share.auto.offset.reset`). */
 export type ShareOffsetReset =
   | { readonly kind: 'latest' | 'earliest' }
   | { readonly kind: 'byDuration'; readonly durationMs: number };

@@ -122,8 +122,8 @@ export class HandBackSchedule {
     nowMs: number,
   ): void {
     const { leader, replicas, isr, offline } = state;
-    // The preferred replica must qualify for some time before it is elected. Let it qualify even
-    // while its log is offline, so that this waiting time does not start over.
+    // The preferred replica is elected only after passing this test for `delayMs`. An offline log
+    // does not make it fail the test, so that the delay does not start over.
     const mayLead = (id: BrokerId): boolean =>
       isr.includes(id) &&
       isEligible(image, id) &&

@@ -66,7 +66,7 @@ function partitionViolations(image: ClusterImage, partition: PartitionImage): st
   return found;
 }
 
-/** Violations between an image and a later one of the same log: epochs must not decrease. */
+/** Compares the cluster metadata at two times, and lists forbidden changes, such as an epoch that decreased. */
 export function regressionsOf(before: ClusterImage, after: ClusterImage): string[] {
   const found: string[] = [];
   if (after.nextBrokerEpoch < before.nextBrokerEpoch) found.push('the next broker epoch decreased');

@@ -36,8 +36,8 @@ export class LayeredMap<Key, Value> implements WritableMap<Key, Value> {
     changes = 1,
   ): WritableMap<Key, Value> {
     const earlier = isLayered(original) ? original.#replaced.size + original.#appended.size : 0;
-    // Overwritten values stay in the shared base map and cannot be garbage-collected. So make a
-    // full copy once more than a quarter of the entries have changed, at the latest.
+    // A copy shares the original map only while few entries differ. The limit is at most a quarter
+    // of the entries, because overwritten values in the shared map cannot be garbage-collected.
     const limit = Math.min(2 * Math.sqrt(original.size * changes), original.size / 4);
     if (original.size >= LAYERED_SIZE_MIN && earlier + changes <= limit)
       return new LayeredMap(original);

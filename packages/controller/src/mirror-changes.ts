@@ -48,7 +48,7 @@ export interface FollowedTopic {
 
 export interface MomentCommit {
   readonly moment: Omit<MirrorMoment, 'kind'> | undefined;
-  /** For each topic, the offsets that a failover would roll it back to. Topics newer than that state are omitted. */
+  /** The offsets that a failover would truncate each mirrored topic to. Recently created topics may be missing. */
   readonly topics: readonly {
     readonly topicId: string;
     readonly moment: TopicMoment | undefined;
@@ -63,8 +63,8 @@ export interface TopicTransition {
    */
   readonly ends: readonly number[];
   /**
-   * The offsets to which the mirrored topic is truncated, and the topic that keeps the removed
-   * records. A `failOverToMoment` event takes only that topic from here.
+   * The offsets to which the mirrored topic is truncated, and the topic that saves the removed
+   * records. A `failOverToMoment` event ignores these offsets, and uses those in the metadata.
    */
   readonly cut: Cut | undefined;
   /** The topic's id in the source cluster. Only the `rejoin` event uses it. */
@@ -95,10 +95,7 @@ export interface MirrorRemoval {
 export interface AlterMirror extends MirrorChange {
   readonly kind: 'alterMirror';
   readonly seed: number;
-  /**
-   * If set, the topics that this change deletes keep their data and can be restored. The value is
-   * the wall time that is recorded for their deletion.
-   */
+  /** The deletion time to record for topics that this change deletes. If absent, they cannot be undeleted. */
   readonly hideAtMs?: number;
 }
 
@@ -108,11 +105,11 @@ export interface CheckpointProposal {
   readonly leaderEpoch: number;
   readonly checkpoint: MirrorCheckpoint | undefined;
   /**
-   * An upper bound for the producer ids in the mirrored partition's log, so that this cluster does
-   * not assign them again. Used only once the partition is ready for promotion (sealed).
+   * An upper bound for the producer ids in the records copied from the source cluster. Once copying
+   * has ended, this cluster issues only higher ids, so that new producers do not collide with them.
    */
   readonly lastProducerId: number;
-  /** A new timeline id, used if the mirrored topic now becomes writable, and so starts to diverge from its source. */
+  /** The new history id that the mirrored topic gets if this request makes it writable. */
   readonly timelineId: string;
 }
 

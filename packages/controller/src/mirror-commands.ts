@@ -162,15 +162,15 @@ function follow(
   }
   const topic = image.topicsById.get(entry.topicId);
   if (!topic || !followsSource(entry) || entry.sourceTopicId !== sourceTopicId) return [];
-  // The ordinary topic commands refuse mirrored topics, so pass them metadata that marks none as
-  // mirrored.
+  // The commands that change settings and add partitions refuse mirrored topics. To use them here,
+  // pass them a copy of the metadata in which no topic is marked as mirrored.
   const plain = { ...image, mirroredTopics: new Map() };
   const unset = FOLLOWED_SETTINGS.filter((setting) => !config.has(setting));
   const settings = { kind: 'alterTopicConfig', topic: name, set: config, unset } as const;
   const growth = { kind: 'createPartitions', topic: name, partitions, seed } as const;
   return [
-    // Copy the source topic's timeline, the id by which consumers recognize its history. A local
-    // topic from an older version has none, and gets none: its consumers use the topic id instead.
+    // Keep the local topic's timeline (the id of its history) equal to the source topic's. Skip
+    // topics that were mirrored before timelines existed: their consumers use the topic id instead.
     ...(topic.history.timeline && topic.history.timeline.id !== timeline?.id
       ? putOn(image, topic.id, timeline)
       : []),
@@ -353,8 +353,9 @@ function nextTimeline(
       Math.min(finalOffset, ...aborted.map(({ firstOffset }) => firstOffset)),
     ),
   };
-  // Consumers recognize a topic's history by its timeline id. A topic mirrored by an older version
-  // has none, so they use the source's topic id or the local one. Record both as earlier timelines.
+  // A topic's new timeline (history id) lists its ancestors, so that consumers can recognize the
+  // one that they were reading. If the topic was mirrored before timelines existed, its consumers
+  // know only the source's topic id or the local one, so list both as ancestors.
   const parent = topic.history.timeline ?? branch(firstTimeline(sourceTopicId), topic.id, fork);
   return branch(parent, id, fork);
 }

@@ -32,7 +32,7 @@ export const NO_MOMENT: MirrorMoment = {
   hasAllTopics: false,
 };
 
-/** The offsets of an empty topic. A failover uses them for a topic that is newer than the state it rolls back to. */
+/** When a failover rolls back to a time before a topic existed, these offsets truncate that topic to empty. */
 export const EMPTY_AT_MOMENT: TopicMoment = {
   starts: [0],
   stables: [0],
@@ -40,7 +40,7 @@ export const EMPTY_AT_MOMENT: TopicMoment = {
   isReached: true,
 };
 
-/** Builds the id for a mirror's snapshot of its source's groups. The prefix tells which of two ids is older. */
+/** Builds an id for a mirror's snapshot of group state. It starts with the metadata log index, to order the ids. */
 export const stateIdAt = ({ index }: ClusterImage, unique: string): string => `${index}-${unique}`;
 
 /** Whether a mirror's snapshot of the source cluster's groups has been superseded, or its mirror was removed. */
@@ -51,7 +51,7 @@ export function isObsoleteState(image: ClusterImage, mirror: string, stateId: st
   return Number.parseInt(stateId, 10) < Number.parseInt(inUse, 10);
 }
 
-/** Returns records that clear the failover point of each mirror that has stopped copying all of its topics. */
+/** Returns metadata records that discard the rollback point of each mirror that no longer copies any topic. */
 export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
   [...image.mirrorMoments.values()]
     .filter(
@@ -80,9 +80,9 @@ export function commitMoment(
   const entries = topicsOfMirror(image, mirror);
   const isLive = ({ topicId }: MirroredTopic): boolean => image.topicsById.has(topicId);
   const given = new Map(topics.map((one) => [one.topicId, one.moment]));
-  // The offsets that a failover would truncate a topic to must never decrease, because compaction
-  // may already have run up to the stored ones. A deposed mirror coordinator may send lower
-  // offsets.
+  // Detect a request that lowers the offsets to which a failover would truncate the topic, as a
+  // deposed mirror coordinator might send. That is unsafe, because the log may already be compacted
+  // up to the stored offsets.
   const goesBack = ({ topicId, moment: held }: MirroredTopic): boolean => {
     const next = given.get(topicId);
     return (
@@ -97,8 +97,9 @@ export function commitMoment(
     )
   )
     throw new ApiError('NOT_COORDINATOR', `the moment of mirror "${mirror}" has changed meanwhile`);
-  // In a rejoin, the former source cluster becomes the mirror. Until it has caught up, a failover
-  // would roll it back to its own old state, in which the other cluster's new topics were empty.
+  // This cluster was the source, and is now becoming the mirror. Until it has caught up, a failover
+  // returns it to its own last state. Topics that exist only because the other cluster created them
+  // had no records in that state, so record them as empty.
   const rejoins = ({ topicId, phase }: MirroredTopic): boolean =>
     phase === 'rejoining' && given.has(topicId);
   if (entries.some(rejoins))
@@ -115,8 +116,8 @@ export function commitMoment(
 }
 
 /**
- * Call this when a mirror's topic filter changes. It notes that the stored failover offsets may no
- * longer cover all topics, because the filter may now match further, existing topics.
+ * Called when a mirror's topic filter changes. Marks the mirror's stored failover offsets as
+ * incomplete, because the new filter may match topics for which no offsets were recorded.
  */
 export function selectionChanged(image: ClusterImage, mirror: string): MetadataRecord[] {
   const moment = image.mirrorMoments.get(mirror);

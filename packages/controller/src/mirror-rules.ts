@@ -5,8 +5,9 @@ import type { ClusterImage } from './image.ts';
 import type { MirrorEntry } from './parts/mirrors.ts';
 
 /**
- * Topic settings that a mirror sets even if the source uses its default, because another default in
- * this cluster would lose or refuse records.
+ * Topic settings that a mirror always sets explicitly, even if the source topic only inherits them.
+ * This cluster's defaults may differ: a shorter retention, for example, would delete copied
+ * records.
  */
 export const PINNED_SETTINGS: readonly string[] = [
   ...['cleanup.policy', 'retention.ms', 'retention.bytes', 'delete.retention.ms'],

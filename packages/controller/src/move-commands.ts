@@ -144,9 +144,9 @@ function changeFor(
 const topicsByLabel = new WeakMap<ClusterImage, ReadonlyMap<string, StoredTopic>>();
 
 /**
- * Finds the topic of a reassignment by id, by name, or by the label under which a deleted but
- * restorable topic is listed (`hiddenLabel`). Users can cancel a reassignment with that label even
- * after the topic was restored.
+ * Finds a reassignment's topic by id, by name, or by a deleted topic's label: `orders (deleted, id
+ * …)`. The label keeps working after the topic is restored, so that users can still cancel its
+ * reassignments.
  */
 function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTopic | undefined {
   if (topicId !== undefined) return image.storedTopics.get(topicId);

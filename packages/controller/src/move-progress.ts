@@ -14,10 +14,7 @@ import type { TopicSettings } from './topic-config.ts';
 import { labelOf } from './topic-image.ts';
 
 const UNKNOWN_MS = -1;
-/**
- * A reassignment counts as blocked by a full disk if the target has fewer free bytes than this, not
- * counting its disk reserve.
- */
+/** A reassignment is reported as blocked by a full disk if the target broker can store fewer bytes than this. */
 const ROOM_BYTES_MIN = 2 ** 20;
 const OR_CANCEL = 'or cancel the move';
 

@@ -68,7 +68,7 @@ export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): A
 
 /** The replicas that have all acknowledged records. */
 export interface Copies {
-  /** The replicas that are in sync or eligible leaders, and not offline. */
+  /** The members of the ISR and the eligible leader replicas (ELR), except those whose log is offline. */
   readonly complete: readonly BrokerId[];
   /** The replicas that are in sync and could lead now. */
   readonly serving: readonly BrokerId[];

@@ -43,7 +43,7 @@ import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { checkBroker } from './refusals.ts';
 
-/** Maximum number of proposals in one request. */
+/** The most partitions that a broker may list in one request to change ISRs or report offline replicas. */
 export const PROPOSALS_MAX = 100_000;
 
 export function decideAlterPartitions(
@@ -118,16 +118,15 @@ function mayBeInSync(
 ): boolean {
   const broker = image.brokers.get(member.brokerId);
   if (broker?.epoch !== member.brokerEpoch) return false;
-  // A broker that is already in the ISR may stay in it, even after it has registered again.
-  // Removing it is left to other controller commands.
+  // The checks below apply only to brokers that join the ISR, not to those that are in it already.
   if (known.isr.includes(broker.id)) return true;
   return !broker.fenced && !broker.shuttingDown && !known.offline.includes(broker.id);
 }
 
 /**
- * The record for a proposal that repeats the current in-sync set. A leader sends that to increment
- * the partition epoch, so that an earlier proposal of its own with an unknown outcome can no longer
- * be applied.
+ * Builds a metadata record that keeps the ISR as it is, and only increments the partition epoch. A
+ * leader asks for this when an earlier ISR request got no answer: the new epoch ensures that the
+ * earlier request cannot take effect later.
  */
 const unchanged = (
   topicId: Uuid,
@@ -185,8 +184,8 @@ export function decideReportReplicas(
     const key = `${topicId}-${partition}`;
     // Ignore the report if the topic was deleted, or the replica has moved to another broker.
     if (topic === undefined || known?.replicas.includes(brokerId) !== true) continue;
-    // After recovery has truncated a log, its broker decides whether the replica is usable based on
-    // who leads the partition. So ignore such a report if the leader epoch has changed since.
+    // Ignore a report about a truncated log (`mayLack`) from another leader epoch. The broker based
+    // the report on who led the partition at the time, which may have changed.
     if (mayLack && leaderEpoch !== undefined && leaderEpoch !== known.leaderEpoch) continue;
     const isOffline = known.offline.includes(brokerId);
     if (records.has(key) || !(isOffline || offline || mayLack)) continue;

@@ -7,7 +7,7 @@ export function partitionImage(
   topicId: string,
   partition: number,
 ): PartitionImage | undefined {
-  // The cast is safe: an invalid id is just not found.
+  // The topic id need not be validated before the cast: an invalid id matches no topic.
   return image.topicsById.get(topicId as Uuid)?.partitions[partition];
 }
 

@@ -1,8 +1,8 @@
 /**
- * Producer ids. Brokers get serial numbers in blocks, so that a new producer rarely has to wait for
- * the quorum. An id is a serial number followed by random bits, so that nobody can guess an id that
- * is not assigned yet. Otherwise, somebody could write with it first, and the first batches of its
- * real owner would be taken for repeats.
+ * Allocates producer ids. An id consists of a serial number and random bits. Brokers get serial
+ * numbers in blocks, so a new producer rarely waits for the controller. The random bits keep an
+ * attacker from guessing a future id and writing with it, which would make the real producer's
+ * first batches look like duplicates.
  */
 import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
@@ -47,10 +47,9 @@ export const isProducerIdIssued = (image: ClusterImage, id: number): boolean =>
   id >= FIRST_PRODUCER_ID && serialOf(id) < image.nextProducerId;
 
 /**
- * In a cluster that was restored from a backup, returns an error for a producer id that was not
- * issued since the restore. That producer may have lost acknowledged records, and its retries may
- * be duplicates. Old ids get PRODUCER_FENCED, because clients report that to the application, while
- * after other errors they silently start a new epoch.
+ * After a restore from a backup, returns an error for a producer id that was not issued since. A
+ * producer from before the restore may have lost acknowledged records. It gets PRODUCER_FENCED,
+ * because clients report that error to the application instead of silently carrying on.
  */
 export function restoreFence(image: ClusterImage, id: number): ApiError | undefined {
   const first = image.archive?.firstProducerSerial ?? 0;

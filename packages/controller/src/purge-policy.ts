@@ -10,9 +10,9 @@ import type { ClusterState } from './parts/cluster.ts';
 
 const RETENTION_DEFAULT_MS = 24 * 3_600_000;
 /**
- * Deleted topics are purged early when a disk's free space falls below this multiple of its reserve
- * (the free space below which appends are refused). It is above 2, so that deleted topics go first:
- * at twice the reserve, retention starts to delete records that consumer groups have not read.
+ * Deleted topics that are kept for undo are purged early when free disk space falls below this
+ * multiple of the disk reserve. It must exceed 2, because at twice the reserve, retention starts to
+ * delete unread records of live topics.
  */
 const RESERVES_FREE_MIN = 3;
 /**
@@ -20,10 +20,7 @@ const RESERVES_FREE_MIN = 3;
  * this, however small the configured free-space reserve is.
  */
 const FREE_BYTES_MIN = 2 * 2 ** 20;
-/**
- * The disk space that purging a deleted topic frees shows in a broker's load reports within this
- * time.
- */
+/** How long it may take after a topic is purged until the broker reports the freed disk space. */
 const SETTLE_MS = 10_000;
 
 /** Returns how long a deleted topic stays restorable. `setting` is `deleted.topic.retention.ms`, if set. */
@@ -52,7 +49,7 @@ export class PurgePolicy {
     this.#load = load;
   }
 
-  /** The topics that the caller must purge now. */
+  /** Returns the deleted topics whose data must be purged now, each with the reason. */
   due(
     image: ClusterImage,
     { periodMs, partitionsMax }: { readonly periodMs: number; readonly partitionsMax: number },

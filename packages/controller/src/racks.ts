@@ -27,7 +27,8 @@ export const rackPolicyOf = (
 ): RackPolicy => ({
   brokers,
   minRacks: settings.minInsyncRacks,
-  // Preferred racks are ignored while older nodes could not read a record that reorders replicas.
+  // Ignore `leader.preferred.racks` until all nodes support changing the order of a partition's
+  // replicas.
   preferred: levelOf(features, METADATA_VERSION) < MOVES_LEVEL ? [] : preferredRacksOf(settings),
 });
 

@@ -1,12 +1,11 @@
 /**
- * Creates topics, or the whole cluster, from the metadata of a restore point. Settings are taken as
- * they were stored: a version that would refuse one today must still restore it. Only
- * `min.insync.racks` is lowered to fit the brokers.
+ * Restores topics, or a whole cluster, from the metadata in a backup. Settings are not validated
+ * again, so that stricter rules in a newer release cannot block a restore. Only `min.insync.racks`
+ * is lowered if this cluster has too few racks.
  *
- * A large cluster needs several log entries. Rights come before the topics. The coordinators'
- * internal topics come last, or the coordinators would regard the missing topics as deleted. If the
- * controller fails in between, the cluster does not count as restored, and another attempt tells
- * the user to start with an empty cluster.
+ * A large restore takes several metadata log entries. ACLs are restored before topics. Internal
+ * topics come last, or their coordinators would treat topics that are not restored yet as deleted.
+ * If the controller fails partway, the user must start again with an empty cluster.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -50,9 +49,8 @@ import { checkTopicName } from './topic-names.ts';
 import { FROZEN_SETTING } from './topic-state.ts';
 
 /**
- * How much a restore adds to leader epochs; producer and schema ids skip ahead too. The old cluster
- * may have issued more epochs and ids after the restore point. Clients remember those, so they must
- * not be used again.
+ * How much a restore from a backup adds to each leader epoch. Clients may remember epochs that
+ * began after the backup was taken, so those must not be used again.
  */
 const EPOCHS_PASSED = 10_000;
 const PRODUCER_IDS_PASSED = 10_000_000;
@@ -145,9 +143,8 @@ function bytesOf(record: MetadataRecord): number {
 }
 
 /**
- * The metadata records that restore the mirrors. Mirrors start paused, because the backed-up
- * cluster may still run. Pausing cancels any promotion (making mirrored topics writable) in
- * progress.
+ * Returns the metadata records that restore a backup's mirrors. The mirrors start paused, because
+ * the cluster that was backed up may still be running them.
  */
 const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
   Object.values(MIRROR_FIELDS)
@@ -167,9 +164,9 @@ export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): vo
 }
 
 /**
- * Whether the cluster has never had topics or schemas of its own, and has not been restored from a
- * backup. Leftovers of an interrupted restore do not count. They can be recognized because a
- * restore pauses the retention of its topics, and advances the producer id counter.
+ * Whether the cluster is unused: no client has created a topic or schema, and no backup was
+ * restored. Topics and schemas left by an interrupted restore are ignored. Such a restore shows in
+ * the topics' paused retention, and in a very high producer id counter.
  */
 export function isUnused(image: ClusterImage): boolean {
   if (image.archive?.restoredFrom || image.deletedTopics.size > 0) return false;
@@ -278,8 +275,8 @@ function restoredRecords(
 }
 
 /**
- * Chooses the replicas of all restored partitions, grouped by replication factor. All topics are
- * placed together, because one by one would take quadratic time.
+ * Chooses brokers for all restored partitions, and returns the replica lists by replication factor.
+ * Placing each topic separately would take quadratic time.
  */
 function placement(
   image: ClusterImage,
@@ -325,8 +322,8 @@ function topicRecords(
   const { source, topicId, name, pointers, isMirrored } = topic;
   const { internal, config, partitions } = source;
   const isCopy = topicId !== source.id || name !== source.name;
-  // Unless the topic is restored as a copy, keep its storage name (the permanent name of its
-  // directories), because restored group offsets and transactions refer to it by that name.
+  // A topic restored under its old name and id also keeps its on-disk name, because the restored
+  // group offsets and transactions refer to that on-disk name.
   const storage = isCopy ? storageNameFor(image, topic) : { storageName: source.storageName };
   const records: MetadataRecord[] = [
     { kind: 'topicCreation', topicId, name, internal, ...storage },

@@ -9,7 +9,7 @@ import type { MetadataRecord } from './records.ts';
 import type { LiveTopic, StoredTopic } from './topic-image.ts';
 import { restorationOf } from './undo-commands.ts';
 
-/** A sentinel leader epoch. It marks a partition whose uploads still include records that a mirror has truncated. */
+/** Stored in place of a leader epoch while the object store still has records that a mirror has truncated. */
 const UNCUT_EPOCH = -2;
 
 export interface PartitionRewind {

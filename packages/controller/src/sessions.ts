@@ -36,9 +36,9 @@ export interface Heartbeat {
   readonly brokerEpoch: BrokerEpoch;
   /** The last entry of the metadata log that the broker has applied. */
   readonly metadataIndex: LogIndex;
-  /** Duration of the last fsync, or of the current one so far; -1 if it failed. */
+  /** How long the broker's latest fsync took, or has taken so far; -1 if it failed. */
   readonly diskSyncMs: number;
-  /** Whether the heartbeat renews the session. It must show that the broker still gets the controller's replies. */
+  /** Whether the heartbeat proves that the broker gets the controller's replies. Only then is its session renewed. */
   readonly counts: boolean;
 }
 
@@ -59,7 +59,7 @@ interface Session {
   lastHeardMs: number;
   metadataIndex: LogIndex;
   connected: boolean;
-  /** Whether the session was already reported as expired. Reset when the broker is heard again. */
+  /** Whether the expiry of this broker session has been reported. Renewing the session clears it. */
   expired: boolean;
 }
 
@@ -71,8 +71,8 @@ export class BrokerSessions {
   #lastTickMs: number | undefined;
 
   /**
-   * `stretch` lengthens the session timeout under overload. It must never shorten the timeout,
-   * because a broker assumes that it may keep serving for the configured time after a heartbeat.
+   * `stretch` maps the configured session timeout to a longer one under overload. It must never
+   * return less, because brokers rely on not being fenced before the configured timeout.
    */
   constructor(options: SessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
     this.#configuredMs = options.sessionTimeoutMs;
@@ -161,9 +161,9 @@ export class BrokerSessions {
   }
 
   /**
-   * Whether another process may take over the broker's id. That normally needs an expired session,
-   * because a disconnected broker may just be reconnecting to a new controller. If the new process
-   * has the same address, a broken heartbeat stream is enough: two processes cannot listen on one
+   * Whether a broker's old process counts as stopped, so that a new process may register with its
+   * id. That is so once the old session has expired. It is also so if the old process has
+   * disconnected and the new one has the same address, because two processes cannot listen on one
    * address.
    */
   isGone(brokerId: BrokerId, sameAddress: boolean, nowMs: number): boolean {

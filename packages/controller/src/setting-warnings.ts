@@ -23,8 +23,7 @@ export function settingWarnings(
 ): string[] {
   const after = new Map(before);
   for (const name of unset) after.delete(name);
-  // Normalize the values: a setting that another one depends on may be given with spaces or
-  // capitals.
+  // The values are raw user input, such as " TRUE". Normalize them so that they can be parsed.
   for (const [name, value] of set) after.set(name, value.replace(/\s/g, '').toLowerCase());
   const settings = topicSettings(after, defaults);
   return [...set].flatMap(([name, value]) => {

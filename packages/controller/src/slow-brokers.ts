@@ -1,5 +1,6 @@
 /**
- * Judges from the heartbeats which broker should be degraded, and when it may return.
+ * Decides when to mark a slow broker as degraded, which moves its leaderships away, and when to
+ * stop.
  *
  *   cause    │ the broker is degraded when
  *   ─────────┼──────────────────────────────────────────────────────────────────────────────
@@ -7,9 +8,9 @@
  *   link     │ the same holds for its round trips to the controller
  *   fencings │ its process returns from a second fencing in a row, with no other broker's between
  *
- * A broker that is slow because of its work is left alone, since the work would follow the
- * leadership. A degraded broker returns once it has been well for its probation, which doubles with
- * each relapse. Only the verdict is replicated, so a new controller starts the probation again.
+ * A broker that is slow because of heavy traffic is not marked: the traffic would just move to the
+ * new leaders. The mark is cleared once the broker has stayed healthy for a waiting period, which
+ * doubles with each relapse. A new controller restarts that period.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterLoad } from './cluster-load.ts';
@@ -21,14 +22,18 @@ import { LatencyHistory, quantile } from './latency-history.ts';
 import type { Degradation } from './parts/brokers.ts';
 import type { MetadataDelta } from './replay.ts';
 
-/** A broker is slow only if its latency exceeds this, and `SLOW_FACTOR` times its baseline and its peers'. */
+/**
+ * A broker's disk or network never counts as slow unless its latency is above this. The latency
+ * must also exceed `SLOW_FACTOR` times the broker's own baseline, and `SLOW_FACTOR` times the other
+ * brokers' median.
+ */
 const SLOW_MS_MIN = 25;
 const SLOW_FACTOR = 4;
-/** Latency up to this multiple of the event-loop delay is put down to a busy process, not to disk or network. */
+/** A busy process inflates latency measurements, so latency up to this multiple of event-loop delay is ignored. */
 const LOOP_DELAY_FACTOR = 10;
 /**
- * A slow broker is regarded as busy, not faulty, if its write rate is more than twice the median of
- * the other brokers, plus this margin.
+ * A slow broker is not treated as faulty if heavy traffic explains its latency: if its write rate
+ * exceeds 2 × (the other brokers' median rate) + this value.
  */
 const HEAVY_BYTES_PER_SECOND = 1024 * 1024;
 /** How long a broker's latencies are ignored after its restart, while it opens its logs and catches up. */
@@ -42,7 +47,7 @@ const PROBATION_MAX_MS = 3_600_000;
  * degraded broker that is offline for this long stops counting as degraded.
  */
 const FORGIVEN_MS = 1_800_000;
-/** With fewer healthy brokers, none is degraded (taken out of ISRs), as partitions need two in-sync replicas. */
+/** A slow broker is taken out of the ISRs only if at least this many brokers are serving, so that two remain. */
 const BROKERS_MIN = 3;
 
 const MEASURED = { disk: 'syncs', link: 'round trips to the controller' } as const;
@@ -71,7 +76,7 @@ class Watched {
   judgedFromMs = -Infinity;
   wellSinceMs = -Infinity;
   servedAtMs = -Infinity;
-  /** How long the broker had to stay healthy to end its last degradation, and when it was last seen degraded. */
+  /** When the broker was last seen marked as slow (`atMs`), and how long it then had to stay healthy (`forMs`). */
   probation = { forMs: 0, atMs: -Infinity };
 
   startOver(nowMs: number): void {
@@ -107,7 +112,7 @@ export class SlowBrokers {
     if (id !== this.#options.nodeId) this.#of(id).link.add(roundTripMs, nowMs);
   }
 
-  /** Tracks broker restarts and fencings. A fencing is not held against a broker if the controller was stalling. */
+  /** Tracks broker restarts and fencings. Fencings are not counted while the controller itself is stalling. */
   observe(delta: MetadataDelta, nowMs: number, isStalling: boolean): void {
     for (const { id } of delta.removedBrokers) this.#watched.delete(id);
     for (const { before, after } of delta.brokers) {
@@ -123,8 +128,8 @@ export class SlowBrokers {
         this.#fencings = isStalling ? undefined : { id, count: earlier + 1, atMs: nowMs };
       } else if (last !== undefined) {
         last.atMs = nowMs;
-        // The broker is no longer marked as degraded. Two fencings in a row set that mark, so a
-        // count of 1 makes the next fencing set it again.
+        // A broker is normally marked as degraded after two fencings in a row. This broker has only
+        // just recovered, so start counting at 1: a single further fencing marks it again.
         if (before.degradation && !after.degradation) last.count = 1;
       }
     }
@@ -184,8 +189,8 @@ export class SlowBrokers {
       const peers = this.#peers(image, id, cause, usualMs);
       if (!peers.areKnown || sustainedMs <= peers.limitMs) continue;
       if (this.#writesMost(image, id)) {
-        // The broker is slow only because it gets far more writes than the others. Drop its latency
-        // samples, so that this costly check is not repeated until new ones have accumulated.
+        // Heavy traffic explains this broker's latency. Discard its latency samples, so that the
+        // costly comparison of write rates is not repeated until there are new samples.
         watched[cause].clear();
         continue;
       }
@@ -213,15 +218,15 @@ export class SlowBrokers {
     return nowMs - watched.wellSinceMs >= degradation.probationMs;
   }
 
-  /** Returns the broker's normal latency. For disks it is capped, so that one that was always slow is detected too. */
+  /** Returns the broker's baseline latency. The disk baseline is capped, to detect disks that were always slow. */
   #usualMs(id: BrokerId, measure: Measure): number {
     const usualMs = Math.ceil(this.#of(id)[measure].usualMs ?? 0);
     return measure === 'disk' ? Math.min(usualMs, SLOW_MS_MIN) : usualMs;
   }
 
   /**
-   * Returns the latency above which a broker counts as slow compared with its own history. The
-   * limit is raised if a busy event loop or the configured network distance would account for more.
+   * Returns the latency above which a broker counts as slow: a multiple of its baseline, `usualMs`.
+   * The limit is higher if event-loop delay or the configured network round-trip time is high.
    */
   #ownLimitMs(id: BrokerId, measure: Measure, usualMs: number): number {
     const { nodeId, roundTripMs } = this.#options;

@@ -1,6 +1,7 @@
 /**
- * A sweep is a decision that visits all partitions, such as the fencing of a broker. In a large cluster
- * it takes longer than an election timeout of the controllers, so it pauses now and then.
+ * Runs controller commands that visit all partitions, such as fencing a broker. They yield
+ * regularly, because in a large cluster they would block the event loop long enough to trigger a
+ * Raft election.
  */
 import type { ClusterDefaults } from './commands.ts';
 import { changePartition, rulesOf } from './elections.ts';
@@ -20,7 +21,7 @@ export type Sweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
 /** Defines how a pass over all partitions, such as for fencing a broker, changes each partition's ISR. */
 export interface SweepRule {
   readonly conditions: Conditions;
-  /** Returns the partition's new ISR, and its lost and offline replicas. Undefined leaves it unchanged. */
+  /** Returns the changes to a partition's ISR and to the state of its replicas, or undefined to skip it. */
   readonly wanted: (
     partition: PartitionImage,
     settings: TopicSettings,

@@ -290,9 +290,9 @@ function chosenAssignment(
 }
 
 /**
- * Returns the brokers that may host a new topic: normally the live ones. The internal topic for
- * mirror state may have a minority of its replicas on brokers that are down. Its creation must not
- * fail, because a cluster that turns from source into mirror cannot retry saving its state there.
+ * Returns the brokers that may host a new topic: normally only the live ones. The internal topic
+ * for mirror state may also get a minority of its replicas on brokers that are down. It is needed
+ * at once when this cluster changes from source to mirror, a step that cannot be retried.
  */
 function brokersFor(image: ClusterImage, topic: string, factor: number): BrokerImage[] {
   const live = liveBrokers(image);
@@ -647,10 +647,9 @@ export function decideAlterTopicConfig(
 }
 
 /**
- * Returns the partition changes that a topic's new settings cause. An unclean election may be
- * allowed now, and replicas are sorted by `leader.preferred.racks`. If an in-sync minimum was
- * lowered, the eligible leader replicas (`elr`) are cleared, because records can now be
- * acknowledged that those replicas lack.
+ * Re-runs leader election on a topic's partitions after its settings have changed, and returns the
+ * changes. For example, enabling unclean elections may give a partition a leader, and lowering
+ * `min.insync.replicas` may clear its eligible leader replicas (ELR).
  */
 export function electionsAfter(
   image: ClusterImage,

@@ -75,10 +75,7 @@ export function topicSettings(
   return settings as unknown as TopicSettings;
 }
 
-/**
- * Where a value comes from: it is set on the topic, differs in the node's settings from Relevo's
- * default, or is that default.
- */
+/** Where a topic setting's value comes from: the topic, the broker's configuration, or the built-in default. */
 export type SettingSource = 'topic' | 'broker' | 'default';
 
 export interface DescribedSetting {

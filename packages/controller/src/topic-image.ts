@@ -39,12 +39,13 @@ export interface Rewind {
   readonly afterEpochs: readonly number[];
 }
 
-/** A topic's past restores and truncations. `origin` says whether it was last created, mirrored or restored. */
+/** A topic's past restores and truncations, and whether its data came from a backup or a mirror (`origin`). */
 export type StoredHistory = {
   /**
-   * The leader epochs, by partition, just before the topic was restored: one list for its first
-   * restore under this name, and one for its latest. Undeletions count as restores, and so do a
-   * mirror's changes of the topic (making it writable or read-only, or truncating it).
+   * Each partition's leader epoch just before a restore, which tells older batches from newer ones.
+   * There are at most two lists: for the topic's first restore under its current name, and for its
+   * latest. Undeleting it counts as a restore, as does a mirror truncating it or making it writable
+   * or read-only.
    */
   readonly restores: readonly (readonly number[])[];
   /** The truncations of the topic's logs that mirrors have made, oldest first. */

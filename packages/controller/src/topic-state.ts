@@ -8,7 +8,10 @@ import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from './image.ts';
 import type { MirrorPhase } from './parts/mirrors.ts';
 
-/** `detached` is a mirrored topic that its mirror has deleted. If undeleted, it is read-only at first. */
+/**
+ * The states that limit what a topic allows. `detached` means that the mirror that copied it has
+ * deleted it. If a user undeletes such a topic, it is read-only at first.
+ */
 type TopicState = 'live' | 'frozen' | 'detached' | Exclude<MirrorPhase, 'promoted'>;
 
 type TopicAction =
@@ -64,7 +67,7 @@ export function refusalByState(
   action: TopicAction,
   attempt: string,
 ): Refusal | undefined {
-  // The cast is safe: an invalid id is just not found.
+  // The topic id need not be validated before the cast: an invalid id matches no topic.
   const id = topicId as Uuid;
   const reason = decideAction(image, id, action);
   if (reason === 'allowed') return undefined;

@@ -51,7 +51,7 @@ export class RestoredGroups {
     else this.#consumers.replay(type, record);
   }
 
-  /** Removes all members, as if they had left now. */
+  /** Yields the log records that remove all members from the groups that were restored from a backup. */
   *fenceMembers(wallMs: number): Generator<CoordinatorRecord> {
     const now = { wallMs, monotonicMs: 0 };
     for (const group of this.#consumers.groups.values()) {

@@ -1,7 +1,7 @@
 /**
- * Checks producer epochs and transaction markers for a coordinator's partition. For other
- * partitions the log does that, but a coordinator applies its records in memory before they are
- * appended.
+ * Validates producer epochs and transaction markers for a coordinator's partition. The log's own
+ * checks would come too late, because a coordinator applies records in memory before appending
+ * them.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ShardMarker, ShardProducer } from './shard.ts';
@@ -30,9 +30,9 @@ export class ShardProducers {
   }
 
   /**
-   * Whether a transaction marker must be written; false for a duplicate. Throws an ApiError if the
-   * transaction coordinator is fenced. It is true even if no transaction is open here: this broker
-   * may have lost its leadership without knowing, and then the append fails and reveals that.
+   * Whether a transaction marker must be written; false for a duplicate. Throws if its sender is a
+   * fenced transaction coordinator. A marker is written even if no open transaction is known: if
+   * this broker is a deposed leader with outdated state, the write fails, and the sender retries.
    */
   isNew(marker: ShardMarker, transactionVersion: number): boolean {
     const { producerId, producerEpoch, coordinatorEpoch } = marker;
@@ -59,7 +59,10 @@ export class ShardProducers {
   }
 }
 
-/** Whether a marker ends a transaction of producer epoch `epoch`. From version 2, the marker's must be higher. */
+/**
+ * Whether a marker applies to the transaction with this producer epoch. transaction.version 2 bumps
+ * the epoch at the end of each transaction, so there the marker's epoch must be higher.
+ */
 export const endsEpoch = (
   markerEpoch: number,
   transactionVersion: number,

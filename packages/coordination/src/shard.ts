@@ -21,13 +21,13 @@ export interface CoordinatorRecord {
 export type Steps = Generator<readonly CoordinatorRecord[], void>;
 
 export interface Now {
-  /** The clock for sessions and deadlines. It stands still while callers cannot reach the coordinator. */
+  /** The time used for timeouts. It pauses while the coordinator is unavailable, so that no sessions expire then. */
   readonly monotonicMs: number;
-  /** For timestamps that are stored or shown. */
+  /** The time in ms since 1970, for timestamps that are stored or shown. */
   readonly wallMs: number;
 }
 
-/** Names a caller that waits for a reply. A shard can keep it and reply in a later decision. */
+/** Identifies a request that awaits its reply. The coordinator can keep the id, and reply later. */
 export type CallId = number & { readonly __call: never };
 
 /** The calls of a coordinator: for each kind, its request and its response. */
@@ -89,7 +89,7 @@ export interface NewState {
   readonly kinds: readonly StateKind[];
   /** True if an existing client adds to its state. It gets a higher memory limit than a new one. Default: false. */
   readonly isGrowth?: boolean;
-  /** The error code if memory is short. Default: COORDINATOR_LOAD_IN_PROGRESS, which all Kafka clients retry. */
+  /** The error code at the memory limit. Default: COORDINATOR_LOAD_IN_PROGRESS, which all Kafka clients retry. */
   readonly code?: ErrorCode;
 }
 
@@ -118,7 +118,10 @@ export interface Shard<Request, Response, Notice> {
   needsAllWritten?(request: Request): boolean;
   /** Returns the estimated heap size of the state that clients have created. It is called often. */
   sizes?(): StateSizes;
-  /** Returns the kinds of state that a request would create, to check memory limits. Undefined skips that check. */
+  /**
+   * Returns what a request would add to memory, such as a new group, so that memory limits can be
+   * checked first. If it returns undefined, no limit is checked.
+   */
   newState?(request: Request): NewState | undefined;
   /**
    * Whether clients never retry this request, such as LeaveGroup. If the coordinator cannot handle

@@ -18,8 +18,8 @@ import { checkCount } from '@relevo/services/core/request-limits';
 
 export const POSITIONS_MAX = 1_000;
 /**
- * Limit for the bytes that one call reads to get the timestamps of first unread batches. Beyond it,
- * partitions report only their offsets.
+ * The most bytes that one lag query reads from logs to find the timestamps of a group's oldest
+ * unread records. For the remaining partitions, it returns offsets without timestamps.
  */
 const READ_BYTES_MAX = 32 * 1024 * 1024;
 /**
@@ -159,7 +159,7 @@ export class BacklogServer {
       }
       return { timestampMs: baseTimestamp };
     } catch (error) {
-      // A damaged batch is not reported here: consumers are told when they read it.
+      // A damaged batch must not fail the lag query. Consumers get an error when they read it.
       if (error instanceof BatchError) return {};
       throw error;
     }

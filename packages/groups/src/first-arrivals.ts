@@ -22,10 +22,7 @@ interface Arrival {
 
 export class FirstArrivals {
   readonly #offsets: Pick<LogOffsets, 'find'>;
-  /**
-   * The offsets that were looked up by timestamp during the current computation of lag, by
-   * partition and time. `#earlier` has those of the previous computation.
-   */
+  /** Caches offset-by-timestamp lookups, by partition and timestamp, during one computation of consumer lag. */
   #known = new Map<string, Arrival>();
   #earlier: ReadonlyMap<string, Arrival> = new Map();
   #lookUps = 0;

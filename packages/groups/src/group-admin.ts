@@ -81,8 +81,8 @@ export class GroupAdmin {
       await groups.callHere('describeShareGroup', { group });
     } catch (error) {
       const code = error instanceof ApiError ? error.code : undefined;
-      // These codes mean that the group is no share group, or that the cluster does not support
-      // share groups yet.
+      // Delete it as a consumer group if it is not a share group (GROUP_ID_NOT_FOUND), or if the
+      // cluster does not support share groups yet (UNSUPPORTED_VERSION).
       if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
       return access.audited(
         caller,

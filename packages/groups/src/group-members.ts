@@ -48,9 +48,9 @@ export class GroupMembers implements MemberRegistry {
   }
 
   /**
-   * Serves the RPC stream (`link`) of one group member. The stream is cancelled with
-   * NOT_COORDINATOR if the group moves to another coordinator. `client` is the identity that group
-   * descriptions show, and whose ACLs apply to its topic pattern.
+   * Serves one group member's RPC stream. It ends with NOT_COORDINATOR if the coordinator changes.
+   * `client` is who the member acts for: it is shown in group descriptions, and its ACLs limit
+   * which topics a subscription pattern matches.
    */
   open(
     caller: Caller,

@@ -38,8 +38,8 @@ const PARTITIONS_PER_TURN = 1_000;
  */
 const PAUSE_FACTOR = 30;
 /**
- * The longer it takes to compute the group metrics, the longer the pause before the next run. At
- * most this much time per partition counts for that; any more is assumed to be network waiting.
+ * After computing the group metrics, the monitor pauses in proportion to how long that took. The
+ * measured time is capped at this per partition, so that waiting for the network does not count.
  */
 const WORK_PER_PARTITION_MS_MAX = 5;
 /** A record key that is used as a metric label is cut to this many characters. */
@@ -161,7 +161,7 @@ export class GroupMonitor {
     this.#deps.lagHistory?.record(statuses, this.#deps.clock.wallMs());
   }
 
-  /** Counts the rebalances that were completed since the last time. */
+  /** Adds the group's newly completed rebalances to the histograms of rebalance and wait times. */
   #count({ group, rebalances }: GroupDescription, counted: Map<string, number>): void {
     const lastMs = this.#counted.get(group) ?? this.#startedMs;
     const fresh = rebalances.filter(

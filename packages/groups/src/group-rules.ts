@@ -1,6 +1,6 @@
 /**
- * The calls that clients can make to the coordinator of a group: the operation of each, its limits,
- * and what happens if the caller lacks the right on a topic. Those are Kafka's rules:
+ * Defines the ACL operation and the size limits of each client request to a group coordinator. If
+ * the client is not authorized for a topic, Kafka's rules apply:
  *
  *     a subscription names the topic       the heartbeat fails
  *     a pattern matches it                 the coordinator leaves it out
@@ -48,8 +48,8 @@ interface Rule<Kind extends ClientCall> {
   /** Whether the audit log records the call. Default: no. */
   readonly isAdministrative?: true;
   /**
-   * Applies the call's limits and topic rights, and sends it to the coordinator. Without this
-   * function, the request is sent as it is.
+   * Checks the request's size and topic ACLs, and sends it to the coordinator. If this function is
+   * absent, only the ACLs of the group are checked.
    */
   readonly run?: (
     request: GroupCalls[Kind][0],
@@ -129,8 +129,7 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
     run: async (request, rights, send) => {
       const description = await send(request);
       const { group, type, members, partitions } = description;
-      // Check topic ACLs only for a KIP-848 group's assignments. A classic group's are opaque
-      // bytes.
+      // Check ACLs on assigned topics only in KIP-848 groups. Classic assignments are opaque bytes.
       const assigned = type === 'consumer' ? members.flatMap((m) => m.owned.concat(m.target)) : [];
       if (assigned.every(rights.allows)) {
         return { ...description, partitions: partitions.filter(rights.allows) };

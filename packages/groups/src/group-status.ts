@@ -43,8 +43,8 @@ const KEYS_MAX = 100;
  */
 const START_MS = 2_000;
 /**
- * How long a transaction must be open before it is reported as blocking a group. Readers wait for
- * shorter ones all the time.
+ * How long a transaction must be open before it is reported as blocking a consumer group. Shorter
+ * waits are normal for read_committed consumers.
  */
 const BLOCKED_MS = 5_000;
 const UNASSIGNED = { memberId: undefined, assignedMs: 0, reason: '', committed: undefined };
@@ -203,10 +203,7 @@ export class GroupStatuses {
     return { ...description, partitions };
   }
 
-  /**
-   * Fetches the start and end offsets of the groups' partitions. Many groups read the same topics,
-   * so each partition is asked for only once in a round.
-   */
+  /** Fetches the log start and end offsets of the groups' partitions, unless they are already cached. */
   async #endsOf(descriptions: readonly GroupDescription[]): Promise<Ends> {
     const ends = this.#ends;
     const unknown = descriptions.flatMap(({ partitions }) =>
@@ -255,8 +252,8 @@ export class GroupStatuses {
     for (const [{ log }, next] of positions) {
       const name = positionName(next);
       const known = unread.get(name) ?? earlier.get(name);
-      // Reuse the cached search for the group's first unread record, unless it found nothing up to
-      // the offset `emptyTo` and the log has grown since.
+      // A cached lookup of the group's first unread record stays valid, unless it found no record
+      // and the log extends beyond the offset where it stopped (`emptyTo`).
       const isCurrent = (known?.emptyTo ?? Infinity) >= (log?.highWatermark ?? 0);
       if (known !== undefined && isCurrent) unread.set(name, known);
       else if (this.#lookUps++ < TIMES_MAX) unknown.push(next);
@@ -330,7 +327,8 @@ export class GroupStatuses {
       partitions: status.partitions.map((at) => {
         if (at.stall === undefined) return at;
         const first = found.get(positionName({ ...at, offset: at.stall.offset }));
-        // Report the record's own offset: the committed offset may be a marker, or compacted away.
+        // Report the offset of the first unread record. It is above the committed offset if that
+        // points at a transaction marker, or at a record that compaction has removed.
         const offset = first?.recordOffset ?? at.stall.offset;
         return { ...at, stall: { ...at.stall, offset, key: first?.key } };
       }),
@@ -339,9 +337,8 @@ export class GroupStatuses {
 }
 
 /**
- * Sets a partition's time lag (`lagMs`) to the age of the group's first unread record. If the
- * offsets up to `emptyTo` hold only transaction markers and aborted records, removes them from
- * `lag`.
+ * Sets a partition's time lag to the age of the group's first unread record. Also reduces the lag
+ * in records if the search for that record found only transaction markers and aborted records.
  */
 function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number): void {
   if (emptyTo !== undefined && at.lag !== undefined) {
@@ -364,8 +361,8 @@ function compare(
   const offsets =
     log && Math.max(0, log.highWatermark - Math.max(committed?.offset ?? 0, log.logStartOffset));
   const lag = committed && offsets;
-  // The lag is exact only if the committed offset is at least `exactFrom`. Lower offsets may hold
-  // transaction markers or gaps, or be deleted, in which case the consumer may skip to the log end.
+  // From `exactFrom` on, every offset holds a record, so a difference of offsets is an exact count.
+  // Below it, offsets may belong to transaction markers, or to compacted or deleted records.
   const exactFrom = Math.max(log?.contiguousFrom ?? Infinity, log?.logStartOffset ?? 0);
   const isExact = lag === 0 || (committed?.offset ?? -1) >= exactFrom;
   const lagMs = lag === 0 ? 0 : undefined;

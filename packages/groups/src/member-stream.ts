@@ -20,11 +20,11 @@ import type { Caller } from '@relevo/services/core/caller';
 import { clientOf } from './group-service.ts';
 import type { GroupService } from './group-service.ts';
 
-/** Requests without an answer, per stream. At this limit the stream is paused. */
+/** A member's stream is paused while this many of its requests are unanswered. */
 const REQUESTS_MAX = 16;
 /**
- * If a stream ends after this much silence, the member may still be alive: the cause may be a
- * timeout of the transport or of a proxy, rather than a disconnect by the member.
+ * If a member's stream ends after being idle for this long, a proxy or the transport may have timed
+ * it out. The member may still be alive, so it is not treated as disconnected.
  */
 export const SILENCE_MS = 4_000;
 /**
@@ -129,10 +129,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#stream.cancel(new RpcError('FAILED_PRECONDITION', message, { code: 'NOT_COORDINATOR' }));
   }
 
-  /**
-   * Counts a member's session renewal as activity on this stream. Returns false, and does nothing,
-   * if the renewal came over a different connection.
-   */
+  /** Records that the member is alive. Returns false instead if the caller is not on this stream's connection. */
   hear({ address }: Caller, nowMs: number): boolean {
     if (address !== this.#caller.address) return false;
     this.#heardMs = nowMs;
@@ -168,8 +165,8 @@ export class MemberStream implements StreamEvents<MemberCall> {
   }
 
   /**
-   * Tells the coordinator that the member has disconnected. Does nothing until every request is
-   * answered, because only then is the member's epoch known.
+   * Tells the coordinator that the member has disconnected. Does nothing while requests are
+   * pending, because a heartbeat response may still change the member epoch that must be reported.
    */
   #tellGone(): void {
     const member = this.#member;
@@ -237,7 +234,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
   #memberOf({ group, memberId }: StreamMember): StreamMember {
     const member = this.#member;
     if (member === undefined) {
-      // Check ACLs first, or an unauthorized client could displace the member's existing stream.
+      // Check ACLs before registering this stream, or any client could replace a member's stream.
       this.#deps.access.check(this.#caller, 'joinGroup', 'group', group);
       this.#member = { group, memberId };
       this.#registry.joined(this, this.#member);

@@ -10,7 +10,7 @@ import type { LogOffsets } from './log-offsets.ts';
 import { planReset } from './reset-plan.ts';
 import type { ExactOffset, LogBounds, ResetTarget } from './reset-plan.ts';
 
-/** Partitions whose offsets are looked up at the same time. */
+/** The most partitions whose offsets are looked up concurrently for an offset reset. */
 const LOOK_UPS_MAX = 500;
 
 export type Named = Pick<TopicPartitions, 'topic' | 'partitions'>;

@@ -1,25 +1,24 @@
 /**
- * The planner's last resort for evening out the bytes per broker. Where a few large partitions
- * dominate, no single swap helps, but another choice of several replicas does. Simulated annealing
- * looks for it with random swaps, and also accepts some that make things worse. The layout changes
- * only if that makes the bytes even, or leaves fewer replicas to copy.
+ * Evens out the brokers' disk usage by simulated annealing. If a few partitions are very large, no
+ * single swap of replicas between two brokers may help, although a series of swaps would. So this
+ * tries random swaps, and accepts even some that make the balance worse. The result is used only if
+ * disk usage is even, and either was uneven before or now needs fewer replicas to be copied.
  */
 import { isUneven, meanOf } from './evening.ts';
 import type { Tolerance } from './evening.ts';
 import { costOf } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
 
-/** The most random swaps that the search tries. A constant keeps the planner's time linear. */
+/** The most random swaps of replicas between brokers that simulated annealing tries. */
 const TRIES = 100_000;
 /** Simulated annealing is skipped above this many partitions, where its few random swaps would not help. */
 const PARTITIONS_MAX = 1000;
 /**
- * Simulated annealing stops once the bytes per broker are even and the plan copies no more than
- * this factor times the minimum number of replicas. Further random swaps might save a few copies,
- * but would spread each topic less evenly over the brokers.
+ * The search for even disk usage stops at a plan that copies at most 10 % more replicas than the
+ * minimum. Further random swaps would save little, and spread topics less evenly over the brokers.
  */
 const COPIES_ENOUGH = 1.1;
-/** A swap that adds one replica to copy is accepted with probability e^(-1 / TEMPERATURE). */
+/** The temperature of simulated annealing: the higher it is, the more often a worse placement is accepted. */
 const TEMPERATURE = 0.25;
 /**
  * The weight of uneven disk usage in the cost function of simulated annealing, in which copying one
@@ -28,9 +27,9 @@ const TEMPERATURE = 0.25;
 const WEIGHT = { first: 2, last: 200 } as const;
 
 /**
- * Searches by simulated annealing for a replica placement that gives all brokers about the same
- * bytes, and needs few replicas to be copied. `fewest` is the baseline: the number of copies that
- * the plan needed before it began to balance bytes.
+ * Searches by simulated annealing for a replica placement that evens out the brokers' disk usage.
+ * It aims to copy hardly more than `fewest` replicas: the number that the rebalance would copy if
+ * disk usage did not matter.
  */
 export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): Steps {
   const { serving, partitions } = layout;
@@ -62,8 +61,8 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
     if (out === undefined || other === undefined || out.broker === other.broker) continue;
     const source = out.broker;
     const target = other.broker;
-    // `out` moves from `source` to `target`, and `back` moves the other way in exchange. If
-    // `source` has more replicas than `target`, half of the tries move nothing back.
+    // Try swapping two replicas: `out` goes to the broker `target`, and `back` to the broker
+    // `source`. If `source` has more replicas than `target`, sometimes move only `out`.
     const back = source.replicas > target.replicas && random() < 0.5 ? undefined : other;
     const shift = out.partition.bytes - (back?.partition.bytes ?? 0);
     const before = outside(source.bytes) + outside(target.bytes);

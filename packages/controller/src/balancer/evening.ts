@@ -1,9 +1,9 @@
 /**
- * Two steps of rebalance planning, which even out the brokers' replica counts and their disk usage.
- * Both repeatedly move replicas from the fullest broker to the emptiest one that can accept any.
- * That evens out the counts with the fewest reassignments. The replicas are chosen so that topics
- * and bytes even out on the way. The remaining difference in bytes is removed by swapping replicas
- * between brokers, which leaves the counts unchanged.
+ * Plans reassignments that even out the brokers' replica counts, and then their disk usage.
+ *
+ * For the counts, replicas move from the broker with the most to the broker with the fewest,
+ * preferably replicas whose move also spreads their topic and evens out disk usage. For the
+ * remaining difference in disk usage, brokers swap large replicas for small ones.
  */
 import type { StoredTopic } from '../image.ts';
 import { costOf, lowest } from './layout.ts';
@@ -29,16 +29,16 @@ const STRIDE = 1_000_000_007;
 /** A swap must improve the balance by more than this share of the bytes that it copies. */
 const GAIN_MIN = 0.05;
 /**
- * If a broker's disk usage differs from the mean by more than this fraction, the planner tries to
- * correct that by changing which replicas the already planned reassignments move.
+ * A broker's disk usage may differ from the mean by this fraction. Beyond that, the planner picks
+ * larger or smaller replicas for the reassignments that it has to make anyway.
  */
 const OFF_MEAN = 0.04;
 
 export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
   const mean = { replicas: meanOf(layout, 'replicas'), bytes: meanOf(layout, 'bytes') };
   /**
-   * The ideal size of a replica to move to or from the broker. If all moved replicas had this size,
-   * the broker would reach the mean replica count and the mean disk usage together.
+   * Returns the ideal size of a replica to move to or from the broker. For example, a broker that
+   * is 3 replicas and 6 GB above the mean should give away replicas of 2 GB.
    */
   const sizeFor = ({ replicas, bytes }: Broker): number =>
     (bytes - mean.bytes) / (replicas - mean.replicas || 1);
@@ -81,14 +81,15 @@ export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
       give(heavy, light) {
         const before = layout.moves;
         const pair = { heavy, light, mean, isFree, isApart };
-        // If a single replica on the fuller broker exceeds the mean disk usage per broker, consider
-        // only such huge replicas for reassignment. Even without all its smaller replicas, the
-        // broker would stay above the mean.
+        // If the fuller broker has a replica that is larger than an average broker's entire data,
+        // move only replicas of that size. Moving smaller ones could never bring the broker down to
+        // the average.
         const isHuge = ({ partition }: Replica): boolean => partition.bytes > mean;
         const offer = offerOf(layout, heavy, light, isFree);
         const large = heavy.movable.some(isHuge) ? offer.filter(isHuge) : offer;
         const small = offerOf(layout, light, heavy, isFree).reverse();
-        // Swaps within one topic come first, because they keep the topic spread over the brokers.
+        // Prefer to swap two replicas of the same topic: each broker then keeps its share of that
+        // topic.
         const smallOfTopic = byTopic(small);
         for (const [topic, ofTopic] of byTopic(large)) {
           const others = smallOfTopic.get(topic);
@@ -181,9 +182,8 @@ function swap(
   // changing, so without a minimum the balancer would always find another tiny swap to make.
   const gainLeast = isFree ? 0 : (heavy.bytes - light.bytes) / (4 * heavy.replicas);
   /**
-   * Whether the balance improves enough if replica `out` goes from the fuller broker to the emptier
-   * one, and replica `back` the other way. `back` may be missing only if the fuller broker also has
-   * more replicas.
+   * Whether disk usage gets sufficiently more even if the fuller broker gives the replica `out` to
+   * the emptier broker, and gets the replica `back`, if any, in exchange.
    */
   const isWorthIt = (out: Replica, back: Replica | undefined): boolean => {
     if (back === undefined && heavy.replicas <= light.replicas) return false;
@@ -215,9 +215,8 @@ function swap(
   }
   if (shifted > 0) return;
 
-  // The two brokers' disk usage is now similar, so make only the one swap of replicas that comes
-  // nearest to shifting `wanted` bytes. Both replica lists are sorted by size, so one pass finds
-  // it.
+  // Swapping the largest replica for the smallest did not work. Instead, find the pair of replicas,
+  // one on each broker, whose difference in size is closest to `wanted` bytes.
   const swaps: [Replica, Replica | undefined][] = [];
   let at = small.length - 1;
   for (const out of large) {

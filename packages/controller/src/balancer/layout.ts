@@ -217,8 +217,8 @@ export function mayHost({ partition, broker: source }: Replica, target: Broker):
 }
 
 /**
- * Whether this is the partition's only replica in its rack, and `target` is in a rack that ranks
- * lower in `leader.preferred.racks`.
+ * Whether moving this replica to `target` would take the partition's last replica out of a rack
+ * that `leader.preferred.racks` prefers to the rack of `target`.
  */
 export function leavesPreferredRack(
   { partition, broker: source }: Replica,
@@ -230,9 +230,9 @@ export function leavesPreferredRack(
 }
 
 /**
- * Returns how many bytes a broker can add before its disk is filled to the fraction `diskUse`;
- * negative if it is fuller already. Exception: if other programs have filled most of the disk, as
- * on a laptop, replicas may still use about half of the space that those programs leave.
+ * Returns how many more bytes of replicas fit on a broker before its disk is filled to the fraction
+ * `diskUse`; negative if it is fuller already. On a disk that other programs have mostly filled, as
+ * on a laptop, replicas may instead use about half of the remaining space.
  */
 export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
   if (disk === undefined) return Infinity;
@@ -250,7 +250,7 @@ export function costOf({ partition: { from }, broker }: Replica, target: Broker)
   return Number(from.includes(broker.id)) - Number(from.includes(target.id));
 }
 
-/** The item with the lowest key. Keys are compared element by element. */
+/** Returns the item with the lowest sort key. Keys are compared lexicographically: [1, 9] is below [2, 0]. */
 export function lowest<Item>(
   items: Iterable<Item>,
   keyOf: (item: Item) => readonly number[],

@@ -1,9 +1,9 @@
 /**
- * The planner's goal that evens out the preferred leaders. It only reorders replicas, so nothing is
- * copied. The broker with the most leaderships passes one to a broker with at least two fewer. If
- * the two share no partition, a chain of brokers between them each pass one on. When no such chain
- * is left, no order is more even. A leadership stays within the best of the topic's preferred racks
- * that has a replica.
+ * Evens out how many partitions each broker is the preferred leader of, within the limits of
+ * `leader.preferred.racks`. This only reorders replica lists, so no data is copied.
+ *
+ * Broker A, which leads the most partitions, hands one to a broker B that leads at least two fewer.
+ * If B replicates none of A's partitions, A hands one to C, and C hands another to B.
  */
 import { defined } from '@relevo/base/assert';
 import type { StoredTopic } from '../image.ts';
@@ -50,8 +50,8 @@ export function* evenLeaders(
       else if (offer.delete(partition) && offer.size === 0) first.offers.delete(follower);
     }
   };
-  // Start with the partitions that the plan already reassigns, so that they are picked first for a
-  // change of leader. For them, that change needs no additional reassignment.
+  // List the partitions that are being reassigned anyway first, so that they are chosen first.
+  // Changing their preferred leader costs no additional reassignment.
   for (const isChanged of [true, false]) {
     for (const partition of layout.partitions) {
       if (isChanged === (partition.reason !== undefined)) count(partition, 1);
@@ -68,8 +68,8 @@ export function* evenLeaders(
     partition.reason ??= 'balance';
   };
 
-  // For partitions that the plan reassigns anyway, pick the preferred leader that leads the fewest
-  // partitions of the topic. So a new broker gets leaderships in every topic.
+  // For each partition that is being reassigned anyway, prefer as leader the broker that leads the
+  // fewest partitions of that topic. This gives a new broker leaderships in every topic.
   for (const partition of layout.partitions) {
     yield 1;
     if (partition.reason === undefined || !mayReorder(partition)) continue;
@@ -127,9 +127,9 @@ function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader
 }
 
 /**
- * Chooses the partition whose leadership `from` passes to `to`. It prefers a partition that the
- * plan already changes, and next a partition of the topic whose leaders are most uneven between the
- * two brokers.
+ * Chooses a partition whose preferred leader changes from broker `from` to broker `to`. Partitions
+ * that are being reassigned anyway come first, then topics in which `from` leads far more than
+ * `to`.
  */
 function bestOffer(from: Leader, to: Leader): Partition {
   const sample: Partition[] = [];

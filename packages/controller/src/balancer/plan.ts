@@ -9,11 +9,10 @@
  * 5. the same bytes                                              `evening.ts`, `annealing.ts`
  * 6. the same number of preferred leaders                        `leaders.ts`
  *
- * A deleted topic that waits for its undo moves only for goal 1. Otherwise it merely takes up room on
- * the disks, so that live topics do not move to make up for replicas that will soon be gone.
+ * Deleted topics that can still be restored move only for goal 1. They count towards full disks,
+ * but not towards the balance, because they will soon be gone.
  *
- * Goals 2 to 5 repeat until none of them finds a move, so planning after a plan gives nothing. Each
- * replica is looked at a few times, and each move takes one pass over the brokers.
+ * Goals 2 to 5 repeat until none finds a move, so that planning again finds nothing left to do.
  */
 import { defined } from '@relevo/base/assert';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
@@ -121,8 +120,8 @@ export interface Plan {
 export function* plan(request: PlanRequest): Steps<Plan> {
   const { layout, leaving } = yield* layoutOf(request);
   const obstacles = yield* emptyBrokers(layout, leaving, request);
-  // First even out the brokers' replica counts by placing only those replicas that must leave a
-  // decommissioned or lost broker anyway.
+  // Even out the brokers' replica counts. At this point, only replicas that must leave a
+  // decommissioned or lost broker anyway may be moved.
   yield* evenReplicas(layout, EVEN.count);
   const { tolerances } = request;
   for (const { isFixed, replicas } of tolerances === undefined ? [] : layout.partitions) {
@@ -169,7 +168,7 @@ export const isBalancers = ({ reason }: Move): boolean =>
 export const emptiesBroker = ({ reason }: Pick<Move, 'reason'>): boolean =>
   reason === 'decommission' || reason === 'lost-broker';
 
-/** Whether added replicas can catch up: the partition has a leader, or never had one and so is empty. */
+/** Whether a reassignment of the partition can proceed: there is a leader to copy from, or nothing to copy. */
 export const canCopy = (partition: PartitionImage): boolean =>
   partition.leader !== NO_BROKER || isNeverLed(partition);
 

@@ -63,8 +63,8 @@ export class Presence {
 
   /**
    * Divides the offline brokers into `lost` (offline for at least `delayMs`) and `away` (the rest).
-   * While many brokers are offline at once, as in a network outage, no further broker should count
-   * as lost. So each call then restarts their timers, which works only if this is called regularly.
+   * If many are offline at once, a network outage is likely, so this resets the offline time of the
+   * `away` brokers. Call it regularly, so that they do not become `lost` during the outage.
    */
   absences(image: ClusterImage, delayMs: number, nowMs: number): Absences {
     const members = [...image.brokers.keys()]

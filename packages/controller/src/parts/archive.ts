@@ -74,7 +74,7 @@ interface Extent {
 }
 
 export interface ArchivePointer {
-  /** The version of the pointer, which rises by one with each change. */
+  /** Incremented with each change of the partition's upload state, so that outdated updates can be ignored. */
   readonly version: number;
   /** Where the list of uploaded records is in the object store; undefined if none are uploaded. */
   readonly manifest: Extent | undefined;
@@ -94,7 +94,7 @@ export interface ArchivePointer {
    * finds the initial contents of the log. Cleared once those records are committed.
    */
   readonly seed: Extent | undefined;
-  /** Retention deletes nothing before this wall time. */
+  /** After a restore from a backup, retention is paused for this partition until this wall-clock time. */
   readonly pausedUntilMs: number;
 }
 

@@ -208,7 +208,7 @@ export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
   },
 };
 
-/** What is wrong with the data that a broker registers. */
+/** Validates a broker's registration. Returns a description of the first problem, or undefined. */
 export function validateRegistration(
   broker: Pick<
     BrokerRegistrationRecord,

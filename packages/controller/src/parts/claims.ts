@@ -7,8 +7,8 @@ import { COUNTER_MAX, validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /**
- * How many optimistic locks of recent admin changes are kept. That is enough for two Kafka requests
- * that each create the maximum number of topics.
+ * How many locks of recent admin changes the metadata keeps, to detect delayed requests that
+ * conflict. This is enough for two CreateTopics requests of the maximum size.
  */
 export const CLAIMS_KEPT = 10_000;
 

@@ -7,8 +7,8 @@ import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /**
- * How many deleted users the metadata lists. Brokers use the list to clean up a user's state, such
- * as MQTT sessions. They do that within a second, so old entries can be dropped.
+ * How many deleted users the metadata remembers. Brokers need an entry only for about a second, to
+ * remove that user's state, such as MQTT sessions.
  */
 const KEPT = 50_000;
 const NAME_MAX = 1024;
@@ -25,7 +25,7 @@ export interface DeletedUsersState {
   readonly deletedUsers: ReadonlyMap<string, number>;
 }
 
-/** The epoch of a user name, which rises when a user of that name is deleted; 0 if none was. */
+/** Returns a number that distinguishes this user from deleted users of the same name; 0 if there were none. */
 export const userEpoch = ({ deletedUsers }: DeletedUsersState, user: string): number =>
   deletedUsers.get(user) ?? 0;
 

@@ -1,18 +1,14 @@
 /**
- * Limits for the content of metadata records. They are checked before a record is proposed, for
- * each entry from another controller, and for stored entries at the start, so that a node can
- * always read what it has stored. These limits are generous. The stricter ones for commands are
- * checked when the command is decided.
+ * Generous limits for the fields of metadata records; controller commands have stricter ones. The
+ * same limits apply when a record is created, received from another controller, or loaded from
+ * disk. So a node never stores a record that it would refuse after a restart.
  */
 import type { BrokerId } from '@relevo/base/ids';
 
 const REPLICAS_MAX = 10_000;
 /** The maximum length of ids, names and addresses, in characters. */
 const TEXT_MAX = 512;
-/**
- * The highest counter value, such as a broker epoch, that a record may have. It leaves room for the
- * counter to grow.
- */
+/** The highest broker epoch or other counter in a metadata record. It is far enough below 2^53 to keep growing. */
 export const COUNTER_MAX: number = Number.MAX_SAFE_INTEGER - 2 ** 32;
 
 export function validateText(

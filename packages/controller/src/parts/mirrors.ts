@@ -64,7 +64,7 @@ export interface MirroredTopic {
   readonly phase: MirrorPhase;
   /** While the topic is being made writable, the offset up to which each partition must still be copied. */
   readonly ends: readonly number[];
-  /** Why the topic's last promotion was cancelled. */
+  /** Why the last attempt to make this mirrored topic writable was cancelled. */
   readonly problem: string;
   /** The offsets that a failover would roll this topic back to; undefined if they are not known exactly. */
   readonly moment: TopicMoment | undefined;
@@ -81,12 +81,15 @@ export interface MirrorMoment {
   readonly version: number;
   /** The wall-clock time that a failover would roll the mirrored topics back to; -1 if there is none yet. */
   readonly timeMs: number;
-  /** The ids of producers whose transaction was partly committed at `timeMs`: some of its markers were missing. */
+  /** The ids of the producers whose transaction was in PrepareCommit at the time that a failover rolls back to. */
   readonly committed: readonly number[];
   /** The id of the stored snapshot of the source cluster's consumer groups, queues and sessions. */
   readonly stateId: string;
   readonly stateChunks: number;
-  /** Whether offsets were recorded for all mirrored topics that existed at `timeMs`, so any others are newer. */
+  /**
+   * Whether failover offsets were recorded for all mirrored topics that existed at `timeMs`. If so,
+   * a topic without such offsets must have been created later.
+   */
   readonly hasAllTopics: boolean;
 }
 
@@ -100,19 +103,19 @@ export interface TopicMoment {
   readonly stables: readonly number[];
   readonly ends: readonly number[];
   /**
-   * Whether a failover can already roll the mirrored topic back to these offsets. Retention,
-   * compaction and uploads stop at them in either case.
+   * Whether the mirror has copied enough for a failover to roll the topic back to these offsets.
+   * Even while this is false, retention, compaction and uploads do not go past them.
    */
   readonly isReached: boolean;
 }
 
-/** The offsets at which a topic diverges between two clusters. The local logs are truncated there, if known. */
+/** The offsets at which two clusters' copies of a topic diverge, and to which the local copy is truncated. */
 export interface Cut extends Fork {
   /** The wall-clock time that the failover rolls the mirrored topic back to; -1 if unknown. */
   readonly timeMs: number;
   /**
-   * Set when a former source cluster becomes the mirror. It is the timeline (history id) of the
-   * other cluster's topic, which the local topic takes over after its truncation.
+   * Set when this cluster changes from source to mirror: the history id of the other cluster's
+   * topic. The local topic gets this id once its diverging records have been truncated.
    */
   readonly timeline: Timeline | undefined;
   /** The topic that keeps the records that are truncated from the mirrored topic. It is created only if needed. */
@@ -134,7 +137,7 @@ export interface MirroredPartition {
  * because the next offset to copy is not stored: that is the log end offset. Unknown values are -1.
  */
 export interface MirrorCheckpoint {
-  /** The version of the checkpoint, which rises by one with each change. */
+  /** Incremented with each change of the partition's mirroring state, so that outdated updates can be ignored. */
   readonly version: number;
   /**
    * The lowest offset that the mirror fetches: the start of the source's log when the copy began,
@@ -144,8 +147,8 @@ export interface MirrorCheckpoint {
   /** The number of offsets that the source cluster deleted before the mirror could copy them. */
   readonly skipped: number;
   /**
-   * The source cluster's leader epochs for the most recently copied records, each with its first
-   * offset. An epoch is committed here before its records are appended.
+   * The source cluster's most recent leader epochs, each with its first offset. The mirror adds an
+   * epoch to this list before it appends any record of that epoch.
    */
   readonly epochs: readonly { readonly epoch: number; readonly startOffset: number }[];
   /** A wall-clock time at which the mirrored partition was known to be caught up with its source, or still empty. */
@@ -160,8 +163,8 @@ export interface MirrorCheckpoint {
   /** Why the mirror has stopped copying this partition; empty if it has not. */
   readonly stopReason: string;
   /**
-   * Whether copying has stopped only because the source deleted unread records. It can then go on
-   * if skipping them is allowed.
+   * Whether mirroring has stopped only because the source cluster deleted records before they were
+   * copied. In that case it can continue once the operator allows skipping those records.
    */
   readonly isAtGap: boolean;
   /**
@@ -169,10 +172,7 @@ export interface MirrorCheckpoint {
    * below it, because that could remove the only remaining record of a key.
    */
   readonly compactedTo: number;
-  /**
-   * The offset at which the records from the source end for good; -1 until a promotion or failover
-   * fixes it.
-   */
+  /** The offset after the last record copied from the source cluster; -1 until mirroring has ended. */
   readonly finalOffset: number;
   /** The transactions that were still open when mirroring ended. This cluster aborts them. */
   readonly aborted: readonly { readonly producerId: number; readonly firstOffset: number }[];
@@ -208,7 +208,7 @@ export const checkpointOf = (state: MirrorsState, id: Uuid, partition: number): 
 export const topicsOfMirror = (state: MirrorsState, name: string): MirroredTopic[] =>
   [...state.mirroredTopics.values()].filter(({ mirror }) => mirror === name);
 
-/** Whether records, settings and group offsets still come from the source. */
+/** Whether the mirror still copies this topic's records, settings and group offsets from the source cluster. */
 export const followsSource = ({ phase }: MirroredTopic): boolean =>
   phase === 'mirroring' || phase === 'promoting';
 

@@ -5,18 +5,15 @@
  */
 import type { WritableMap } from '../layered-map.ts';
 
-/**
- * Defines each field that one part of the cluster metadata (brokers, topics, and so on) adds to the
- * image. Snapshots store the fields in this order.
- */
+/** Defines fields of the cluster metadata: each one's initial value, and how it is written to a snapshot. */
 export type FieldDefinitions<State, Records> = {
   readonly [Field in keyof State]-?: {
     /** The field's initial value, before any metadata record has been applied. */
     readonly empty: State[Field];
     /**
-     * Returns the metadata records that rebuild this field from a snapshot. Equal values must give
-     * equal records in the same order. A newly introduced field must give no records while it has
-     * its `empty` value, because older nodes read the snapshot too during an upgrade.
+     * Returns the metadata records that store this field in a snapshot, in a deterministic order. A
+     * field added in a new release must return no records while it is unused, because older nodes
+     * could not read them during a rolling upgrade.
      */
     readonly snapshot: (state: State) => readonly Records[];
   };
@@ -59,7 +56,7 @@ export type Plain<Value> = Value extends number
       ? Value
       : { readonly [Key in keyof Value]: Plain<Value[Key]> };
 
-/** The entries in a fixed order, for snapshots. */
+/** Returns a map's entries sorted by key, so that equal metadata gives identical snapshots. */
 export const sortedByKey = <Key extends string | number, Value>(
   map: Iterable<[Key, Value]>,
 ): [Key, Value][] => [...map].sort(([a], [b]) => (a < b ? -1 : 1));

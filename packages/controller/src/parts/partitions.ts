@@ -27,16 +27,15 @@ export interface PartitionImage extends Assignment {
    */
   readonly isr: readonly BrokerId[];
   /**
-   * Eligible leader replicas (KIP-966): replicas that left the in-sync set when it fell below
-   * min.insync.replicas, or later. No acks=all write was acknowledged after they left, so they have
-   * all such records, and can safely be elected. To keep that true, the leader acknowledges nothing
-   * while this list has members. The list is emptied when the in-sync set is large enough again.
+   * The eligible leader replicas (KIP-966): replicas outside the ISR that have all records
+   * acknowledged with acks=all, and so can safely be elected. A replica is added if it leaves the
+   * ISR and fewer than min.insync.replicas remain. The high watermark then stands still until the
+   * ISR is large enough again, which empties this list.
    */
   readonly elr: readonly BrokerId[];
   /**
-   * Replicas that cannot lead, because their brokers have reported a damaged log or a failing disk.
-   * Also includes replicas whose logs were truncated at start-up while other replicas may have more
-   * records; the truncated replicas stay in `isr` and `elr` for a while.
+   * Replicas that cannot lead, because their broker has reported a failing disk, a damaged log, or
+   * a log that crash recovery has truncated. A truncated replica may still be in `isr` or `elr`.
    */
   readonly offline: readonly BrokerId[];
   /** A member of the in-sync set, or `NO_BROKER`. */
@@ -44,8 +43,8 @@ export interface PartitionImage extends Assignment {
   readonly leaderEpoch: LeaderEpoch;
   readonly partitionEpoch: PartitionEpoch;
   /**
-   * The leader epoch of the last unclean election, or `NO_LEADER_EPOCH`. Only replicas that last
-   * followed an older epoch may have to truncate below their high watermark.
+   * The leader epoch of the last unclean election, or `NO_LEADER_EPOCH`. A follower whose log dates
+   * from before that election may have committed records that the leader lacks, and must drop them.
    */
   readonly uncleanEpoch: LeaderEpoch;
 }
@@ -64,7 +63,7 @@ export interface PartitionCreationRecord extends Assignment {
   /** The eligible leader replicas (see `PartitionImage`); empty for a new partition. */
   readonly elr: readonly BrokerId[];
   readonly offline: readonly BrokerId[];
-  /** `NO_BROKER` if no leader could be elected. */
+  /** The partition's leader, or `NO_BROKER` if none could be elected. */
   readonly leader: BrokerId;
   readonly leaderEpoch: LeaderEpoch;
   readonly partitionEpoch: PartitionEpoch;
@@ -79,7 +78,7 @@ export interface PartitionCreationRecord extends Assignment {
 export interface PartitionsCreationRecord {
   readonly kind: 'partitionsCreation';
   readonly topicId: Uuid;
-  /** Number of the first partition. The others follow without gaps. */
+  /** The index of the first new partition. The others are numbered consecutively. */
   readonly first: number;
   /**
    * The replicas of each partition, the preferred leader first. All partitions have the same number

@@ -1,12 +1,12 @@
 /**
- * The schema registry. A schema has an id, and the versions of subjects point at ids. Replay never parses a schema, so a
- * stricter parser cannot keep a node from starting.
+ * The schema registry's part of the cluster metadata. Schemas are stored as text and never parsed
+ * here, so a release with a stricter parser can still load them.
  *
- * When its last version is deleted for good, a schema is erased: its text goes, and its id and digest stay. So an id never
- * gets a second meaning, and the same schema gets its old id again.
+ * A permanently deleted schema loses its text, but keeps its id and hash. So its id is never given
+ * to another schema, and registering it again returns the old id.
  *
- * An id has its meaning within a context. All contexts draw new ids from one counter, so only
- * imports make two contexts use the same id.
+ * All contexts (namespaces) take new ids from one counter. Only imported schemas, which bring their
+ * own ids, can make one id mean different schemas in two contexts.
  */
 import { assert, defined } from '@relevo/base/assert';
 import { contextOf } from '@relevo/domain/schema-contexts';

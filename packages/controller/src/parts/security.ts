@@ -23,7 +23,7 @@ export const QUOTA_NAMES = [
 ] as const;
 export type QuotaName = (typeof QUOTA_NAMES)[number];
 
-/** What a broker keeps of a password. Salt and keys are in base64. */
+/** A user's SCRAM credential. The salt and the keys are in base64. */
 export interface Credential {
   readonly user: string;
   readonly mechanism: ScramMechanism;
@@ -50,7 +50,7 @@ export interface QuotaEntity {
 
 export interface Quota extends QuotaEntity {
   readonly name: QuotaName;
-  /** The allowed amount per second, as a decimal number. */
+  /** The quota's value, such as bytes per second, as a decimal string. */
   readonly rate: string;
 }
 

@@ -117,9 +117,9 @@ export interface TopicSettingRecord {
 }
 
 export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | PartitionRecord> = {
-  // Hidden topics (deleted, but still restorable) come before live topics in a snapshot. Loading it
-  // creates each under its old name and then hides it, which must happen before a live topic with
-  // the same name is created.
+  // Snapshots list deleted but restorable topics before live topics. While a snapshot is loaded,
+  // each deleted topic is briefly live under its old name. That would fail if a newer topic of the
+  // same name had been loaded first.
   hiddenTopics: {
     empty: new Map(),
     snapshot: ({ hiddenTopics }) =>
@@ -282,7 +282,7 @@ export class TopicsDraft {
   readonly #base: TopicsState;
   readonly #drafts = new Map<Uuid, TopicDraft>();
   readonly #removed = new Map<Uuid, StoredTopic>();
-  /** The topic names that the applied records have taken (true) or freed (false). */
+  /** The topic names that this batch of metadata records has put into use (true) or freed (false). */
   readonly #names = new Map<string, boolean>();
   readonly #storageNames = new Map<string, boolean>();
   readonly #deleted: Uuid[] = [];
@@ -345,10 +345,7 @@ export class TopicsDraft {
     topic.deletedMs = deletedMs;
   }
 
-  /**
-   * Undeletes a topic, so that clients see it under `name`. Also accepts a topic that is not
-   * deleted, which happens when a snapshot is replayed.
-   */
+  /** Records that a topic was restored, and makes it visible to clients under `name`. It need not be deleted. */
   restore({ topicId, name, afterEpochs }: TopicRestorationRecord): void {
     const topic = this.edit(topicId);
     if (topic.deletedMs === undefined) this.#names.set(topic.name, false);

@@ -25,7 +25,11 @@ export const contextOfTopic = ({ topicsByName }: Topics, topic: string): string 
 export const subjectInTopic = (image: Topics, topic: string, subject: string): string =>
   qualified(contextOfTopic(image, topic) ?? '', subject);
 
-/** Maps `orders-key` or `orders-value` to `orders`, if the subject is in the default or that topic's context. */
+/**
+ * Returns the topic that a schema subject belongs to, if any: `orders` for `orders-key` or
+ * `orders-value`. A subject outside the default registry context (namespace) counts only if the
+ * topic is configured to use that context.
+ */
 export function topicOfSubject(image: Topics, subject: string): string | undefined {
   const topic = /^(.+)-(?:key|value)$/.exec(unqualified(subject))?.[1];
   return topic && ['', contextOfTopic(image, topic)].includes(contextOf(subject))
@@ -34,8 +38,8 @@ export function topicOfSubject(image: Topics, subject: string): string | undefin
 }
 
 /**
- * Returns the registry contexts (namespaces) in which `subject` uses this schema id or GUID. If the
- * default context is one of them, only that is returned, because Confluent's deserializers pick it.
+ * Returns the registry contexts (namespaces) in which `subject` has a version with this schema id
+ * or GUID. If the default context is among them, it wins, as in Confluent's deserializers.
  */
 export function contextsWithUse(
   state: SchemasState,

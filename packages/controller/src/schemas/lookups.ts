@@ -56,7 +56,7 @@ export function settingsOf({ subjectSettings }: SchemasState, subject: string): 
   };
 }
 
-/** The key of a hidden subject setting, whose value names the mirror that copies the subject from its source. */
+/** The name of an internal setting of a schema subject. It records which mirror has copied the subject. */
 export const COPIED_BY = 'mirror';
 
 export const mirrorOf = ({ subjectSettings }: SchemasState, subject: string): string =>

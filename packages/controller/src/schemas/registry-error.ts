@@ -26,8 +26,8 @@ const REASONS = {
 } as const;
 
 /**
- * An error of the schema registry. Programs match the beginnings of Confluent's messages, so a
- * message begins like Confluent's and then explains.
+ * An error of the schema registry. Its message must start with the same words as in Confluent's
+ * registry, because some clients match on that text.
  */
 export class RegistryError extends ApiError {
   readonly number: number;

@@ -168,8 +168,8 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
     if (record.kind === 'schemaIds') continue;
     if (record.kind === 'schemaEntry' && record.unchecked !== '')
       checkLevel(image, `unchecked schemas (${record.unchecked})`, CONTEXTS_LEVEL);
-    // Changes of existing settings do not count towards the registry's size limit. Otherwise a full
-    // registry could not leave the mode READONLY.
+    // Changing a subject's existing settings is exempt from the registry's size limit. Otherwise a
+    // full registry in READONLY mode could never be made writable again.
     const isKnown =
       subject === ALL_SUBJECTS || valueIn(image.subjectSettings, subject) !== undefined;
     if (record.kind !== 'subjectSetting' || !isKnown) growth += sizeOf(record);
@@ -241,9 +241,9 @@ function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan
 }
 
 /**
- * Resolves a conflict in which the mirror's source has a different schema (`id`) under the same
- * subject and version as `own`. If a failover moved the topic's local records to a separate topic,
- * `own` moves to that topic's subject, so that those records stay readable. Otherwise this throws.
+ * Handles a local schema version, `own`, whose version number the mirror's source cluster uses for
+ * another schema. If the topic's diverging local records were saved in a separate topic, `own` is
+ * moved to that topic's subject, so that they stay readable. Otherwise this throws.
  */
 function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaRecord[] {
   const { subject, version } = own;

@@ -19,9 +19,9 @@ import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
 export const RETAINED_TOPIC = '__relevo_mqtt_retained';
 export const KEYS_TOPIC = '__relevo_idempotency';
-/** The warning for queues that have already failed over to this cluster together with another of their topics. */
+/** Labels queues that read several mirrored topics, one of which has already failed over to this cluster. */
 export const MOVED_QUEUES = 'these queues have moved with an earlier part';
-/** The warning for producers whose uncommitted transactional offsets would be lost by truncating a mirrored topic. */
+/** Labels producers to fence, because truncating a mirrored topic would discard their pending offset commits. */
 export const CUT_PRODUCERS = 'these producers must be fenced first';
 
 interface Fields {
@@ -44,7 +44,7 @@ interface Fields {
     store?: { storeId: string; topicPartitions: number; lastDelayPage: number };
     deadLetters?: DeadLetterBatch | undefined;
   };
-  /** A chunk (page) of a queue's delayed jobs. `bytes` is the value of its record in `__share_group_state`. */
+  /** Some of a queue's delayed jobs. `bytes` is the value of the record that stores them in `__share_group_state`. */
   page: { storeId: string; page: number; bytes: Uint8Array };
   note: { storeId: string; offset: number; kind: number; bytes: Uint8Array };
   settings: { group: string; settings: [string, string][]; owner: string };
@@ -92,7 +92,7 @@ export interface AdoptedTopic {
   readonly partitionCount: number;
   readonly isPromoted: boolean;
   startOf(partition: number): number;
-  /** Returns the value, possibly Infinity, at which consumer offsets mirrored into this partition are capped. */
+  /** Returns the mirrored partition's end offset, or Infinity if unknown. Imported group offsets are capped at it. */
   endOf(partition: number): number;
 }
 
@@ -102,12 +102,12 @@ export interface AdoptedTopic {
  */
 export interface Adoption {
   readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
-  /** The mirrored topics whose state is to be applied, by their topic id in this cluster. */
+  /** The mirrored topics whose offsets, queues and sessions are imported, by their topic id in this cluster. */
   readonly topics: ReadonlyMap<string, AdoptedTopic>;
   /** All topics that the mirror has copied into this cluster, keyed by their topic id in the source cluster. */
   readonly copies: ReadonlyMap<string, AdoptedTopic>;
   readonly entries: readonly Entry[];
-  /** If true, no group offsets are changed as long as that would discard an open transaction's offset commit. */
+  /** If true, the import changes no group offsets if it would have to discard an open transaction's offset commit. */
   readonly sparesTransactions: boolean;
   readonly wallMs: number;
   readonly selectsGroup: (group: string) => boolean;

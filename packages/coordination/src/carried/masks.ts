@@ -55,7 +55,7 @@ export function applyMask(mask: Mask, topic: string, record: CoordinatorRecord):
   value[8] = Number(TRANSACTION_STATES[logged.transactionStatus] === 'PrepareCommit');
 }
 
-/** Updates `committing`, the producer ids in PrepareCommit, from a redacted `__transaction_state` record. */
+/** Replays a redacted `__transaction_state` record, to track the ids of the producers in PrepareCommit. */
 export function replayDecision(committing: Set<number>, { key, value }: CoordinatorRecord): void {
   if (value === null || recordType(key) !== DECISION) return;
   const producerId = Number(viewOf(value).getBigInt64(0));
@@ -74,8 +74,8 @@ function isShown(mask: Mask, topic: string, { key, value }: CoordinatorRecord): 
     const { groupId, topicId } = decodeRecordKey(shareSnapshotRecord, key);
     return mask.showsQueue(groupId, topicId);
   }
-  // Never hide the tombstones of delayed jobs and job results from a mirror. They reveal only ids
-  // and numbers, and ACLs cannot be checked if their queue has been deleted.
+  // A mirror may see all tombstones of delayed jobs and job results. They contain only ids and
+  // numbers, and their queue may be deleted, which leaves nothing to check ACLs against.
   const showsStore = ({ storeId }: { storeId: string }): boolean =>
     value === null || mask.stores.has(storeId);
   if (type === shareJobNoteRecord.type) return showsStore(decodeRecordKey(shareJobNoteRecord, key));

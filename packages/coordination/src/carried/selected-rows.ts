@@ -1,7 +1,7 @@
 /**
- * Holds the coordinator state that a mirror has read from its source cluster, as rows grouped by
- * what they belong to (their owner), such as a topic. Only the rows of mirrored owners are output.
- * The others are kept, so that mirroring another topic later needs no second read of the source.
+ * Holds the coordinator state, such as group offsets, that a mirror has read from its source
+ * cluster. It outputs only the state of the topics that are being mirrored. The rest stays in
+ * memory, so that another topic can be mirrored later without reading the source again.
  */
 import { packRow } from '../mqtt/table.ts';
 import type { Row } from '../mqtt/table.ts';
@@ -27,9 +27,9 @@ export class SelectedRows {
   }
 
   /**
-   * Yields the changes since the last call in the rows that belong to `owners`, such as the
-   * mirrored topics. A null value removes a row. If a key is yielded twice, the later value
-   * applies.
+   * Yields the rows that have changed since the last call, with null for a removed row. `owners`
+   * selects the sets of rows to include, such as those of one topic. If a key repeats, the last
+   * wins.
    */
   *changes(owners: ReadonlySet<string>): Generator<[string, Uint8Array | null]> {
     yield* this.#changed;

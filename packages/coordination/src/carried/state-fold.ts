@@ -37,12 +37,12 @@ export const offsetKey = (topicId: string, partition: number, group: string): st
   `${topicId} ${partition} ${group}`;
 
 export class StateFold {
-  /** For each committed offset that the source cluster has deleted, how long it had gone unchanged before that. */
+  /** For each group offset that the source cluster has deleted, the time from its last commit to its deletion. */
   readonly idleMs: Map<string, number> = new Map();
   readonly #selectsGroup: (group: string) => boolean;
   readonly #rows = new SelectedRows();
   readonly #transactions = new TransactionTable();
-  /** The ids of the source cluster's producers in PrepareCommit whose transactional ids are hidden from the mirror. */
+  /** The ids of the source cluster's producers in PrepareCommit, as read from redacted transaction records. */
   readonly #decided = new Set<number>();
   readonly #pending: PendingOffsets[] = [];
   /** The committed offsets by the storage name of their topic, and then by partition and group. */
@@ -153,8 +153,8 @@ export class StateFold {
     const topicId = this.#ids.get(topic) ?? '';
     const { offset = -1, metadata = '', topicId: committedId = '' } = value ?? {};
     this.idleMs.delete(offsetKey(committedId, partition, group));
-    // Ignore offsets of a deleted topic with the same name. Old clients' commits have no topic id
-    // to check.
+    // Ignore an offset that was committed for an earlier topic of the same name. Commits from old
+    // clients have no topic id, so they are always accepted.
     const counts = offset >= 0 && (committedId === topicId || committedId === ZERO_UUID);
     const isPermanent = value !== undefined && decodeOffset(value).expiresMs === NEVER_MS;
     const entry: Entry = {

@@ -1,7 +1,7 @@
 /**
- * Partitions that were added to a topic after the group had begun to read it. The group reads them from their beginning:
- * with the usual rule for partitions without an offset, most members would start at their end, and miss what was written
- * before they noticed.
+ * Commits offset 0 for partitions that are added to a topic that a group is already reading.
+ * Otherwise consumers with `auto.offset.reset=latest` would skip the records that were written
+ * before they noticed the new partitions.
  */
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord, Now } from '../shard.ts';
@@ -20,7 +20,7 @@ export interface AddedPartitionsDeps {
   readonly hasOffset: (group: string, topic: string, partition: number) => boolean;
 }
 
-/** How many partitions topics had, by topic id. */
+/** The partition count of each topic, by topic id. */
 export type PartitionCounts = ReadonlyMap<string, number>;
 
 /** Returns records that commit offset 0 for partitions that were added to a topic that the group already reads. */

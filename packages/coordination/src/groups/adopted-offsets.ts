@@ -23,8 +23,8 @@ const MAY_HAVE_EXPIRED =
   'the source no longer has offsets of these groups, and they may have expired, so their copies stay; to read everything again, delete the groups here too';
 
 /**
- * Adjusts committed offsets after a mirrored topic's log was truncated. In the phase `mirroring`,
- * it only warns about copied offsets that the source cluster no longer has.
+ * Adjusts groups' committed offsets after a mirrored topic was truncated. During normal mirroring,
+ * it changes nothing, and only warns of groups whose offsets have vanished from the source cluster.
  */
 export function* adoptOffsets(
   adoption: Adoption,
@@ -72,9 +72,9 @@ export function* adoptOffsets(
 }
 
 /**
- * Returns a group's offset commits in open transactions that would be discarded if this mirrored
- * partition were truncated. All are discarded if one is beyond the new log end, or if the group's
- * offset is replaced with that of the source cluster.
+ * Returns the group's pending transactional offset commits that truncating this mirrored partition
+ * would discard. That is all of them if any points beyond the new log end, or if the group must
+ * take over the source cluster's offset. Otherwise it is none.
  */
 function cancelledAt(
   { phase, selectsGroup }: Adoption,
@@ -101,9 +101,8 @@ function positionOf(
       carried ?? (known && { ...known, offset: topic.startOf(partition), metadata: '' });
     return source && { ...source, origin: 'mirror' };
   }
-  // This is a failover to an earlier point in time, and the mirror may have advanced the group's
-  // offset since then. Go back to the source cluster's offset at that time, so no record is
-  // skipped.
+  // The failover rolls back to an earlier time, after which the mirror may have advanced the
+  // group's offset. Use the source cluster's offset from that time, so that no record is skipped.
   const mayBeRaised = known.origin === 'clientWhileMirrored';
   return mayBeRaised && carried && carried.offset < known.offset
     ? { ...known, offset: carried.offset, metadata: carried.metadata }

@@ -1,7 +1,7 @@
 import type { JoinGroup, JoinGroupAnswer, SyncGroupAnswer } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 
-/** Copies the protocols of a join request, because their bytes are views of a larger buffer. */
+/** Copies a JoinGroup request's protocol metadata, so that storing it does not keep the whole request in memory. */
 export const copied = ({ protocols }: JoinGroup): JoinGroup['protocols'] =>
   protocols.map(({ name, metadata }) => ({ name, metadata: metadata.slice() }));
 

@@ -6,10 +6,7 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Caller, MemberClaim } from './callers.ts';
 
-/**
- * A way to assign partitions that a member supports, with its subscription in the form of that
- * protocol.
- */
+/** An assignment strategy that a member offers in JoinGroup, such as `range`, with its encoded subscription. */
 export interface ClassicProtocol {
   readonly name: string;
   readonly metadata: Uint8Array;
@@ -18,7 +15,7 @@ export interface ClassicProtocol {
 /** A JoinGroup request. It is answered when all members have joined, or the rebalance timeout has passed. */
 export interface JoinGroup {
   readonly group: string;
-  /** Empty: the member has no id yet. */
+  /** The member's id, or an empty string if the coordinator has not given it one yet. */
   readonly memberId: string;
   readonly instanceId: string | undefined;
   readonly caller: Caller;
@@ -76,7 +73,7 @@ export interface SyncGroupAnswer {
   readonly assignment: Uint8Array;
 }
 
-/** The membership that a request to a classic group claims. Its `memberEpoch` is the generation. */
+/** Identifies the sender of a request to a classic group. `memberEpoch` holds the generation id. */
 export type ClassicClaim = MemberClaim;
 
 export interface LeaveGroup {
@@ -94,7 +91,7 @@ export interface LeavingMember {
 export interface LeftMember {
   readonly memberId: string;
   readonly instanceId: string | undefined;
-  /** `NONE`: the member has left. */
+  /** The error code for this member in the LeaveGroup response; `NONE` on success. */
   readonly code: ErrorCode;
 }
 

@@ -36,7 +36,10 @@ export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
 
-/** Whether the member fits within the group's size limit. In a rebalance, only rejoined members count. */
+/**
+ * Whether the member may join without exceeding `group.max.size`. During a rebalance, only the
+ * members that have already rejoined count towards that limit.
+ */
 export function hasRoom(group: ClassicGroup, memberId: string, membersMax: number): boolean {
   const member = group.members.get(memberId);
   if (memberId === '' && group.pendingIds.size >= PENDING_IDS_MAX) return false;
@@ -46,7 +49,7 @@ export function hasRoom(group: ClassicGroup, memberId: string, membersMax: numbe
   return group.state === 'Empty' || member !== undefined || group.members.size < membersMax;
 }
 
-/** The member with this id. A static member is fenced if another one has taken its place. */
+/** Finds a member. Throws UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has its instance id. */
 export function memberOf(
   group: ClassicGroup,
   memberId: string,

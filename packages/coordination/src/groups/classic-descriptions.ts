@@ -103,8 +103,9 @@ export function ownersIn(group: ClassicGroup, topics: TopicCatalog): ReadonlyMap
 }
 
 /**
- * Infers each topic's partition count at the last rebalance from the highest assigned partition.
- * Previously owned partitions count too, because a cooperative rebalance leaves some unassigned.
+ * Infers how many partitions each topic had at the group's last rebalance, from the highest
+ * partition number that a member is assigned or owned before. The latter matter because a
+ * cooperative rebalance leaves revoked partitions unassigned for one generation.
  */
 export function countAssigned(group: ClassicGroup, topics: TopicCatalog): PartitionCounts {
   const counts = new Map<string, number>();

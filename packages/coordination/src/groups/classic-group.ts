@@ -49,7 +49,7 @@ export interface ClassicMember {
   readyMs: number;
   /** The member's pending SyncGroup call, which waits for the assignment. */
   syncCall: CallId | undefined;
-  /** True until the member's first join completes. Until then it cannot send heartbeats. */
+  /** True until the member's first JoinGroup is answered. The member sends no heartbeats before that. */
   isNew: boolean;
   readonly joinedMs: number;
 }
@@ -65,7 +65,7 @@ export class ClassicGroup {
   protocol: string | undefined;
   leaderId: string | undefined;
   readonly members: Map<string, ClassicMember> = new Map();
-  /** Ids that were given out, and whose members have not joined with them. */
+  /** The member ids that were returned with MEMBER_ID_REQUIRED, and that no JoinGroup has used yet. */
   readonly pendingIds: Set<string> = new Set();
   /** Members that have not asked for their assignment in this generation. */
   readonly toSync: Set<string> = new Set();
@@ -144,7 +144,7 @@ export class ClassicGroup {
     if (this.leaderId === memberId) [this.leaderId] = this.members.keys();
   }
 
-  /** Replaces a static member that is back under another id. Its pending calls must have been answered. */
+  /** Replaces a static member that has rejoined with a new member id. Answer the old one's pending requests first. */
   replace(oldId: string, member: ClassicMember): void {
     const wasLeader = this.leaderId === oldId;
     this.remove(oldId);
@@ -202,7 +202,7 @@ export class ClassicGroup {
     return protocolType === this.protocolType && protocols.some(({ name }) => this.#isCommon(name));
   }
 
-  /** Each member votes for the first of its protocols that all support. */
+  /** Picks the assignment strategy by vote. Each member votes for its favourite among those that all support. */
   selectProtocol(): string | undefined {
     const votes = new Map<string, number>();
     for (const { protocols } of this.members.values()) {
@@ -269,7 +269,7 @@ export const sameProtocols = (
 export const topicsOf = (group: ClassicGroup, member: ClassicMember): string =>
   (topicsOfSubscription(group.metadataOf(member)) ?? []).toSorted().join();
 
-/** Undefined if the bytes are not the subscription of a consumer. */
+/** Decodes the topic names in a consumer's JoinGroup metadata. Returns undefined if it is malformed. */
 export function topicsOfSubscription(metadata: Uint8Array): readonly string[] | undefined {
   try {
     return readTopics(metadata);

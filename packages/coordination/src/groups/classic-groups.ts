@@ -228,8 +228,8 @@ export class ClassicGroups {
       group.setJoinCall(member, undefined);
       const answer = joinAnswer(group, memberId);
       // A restarted static member must not compute a new assignment, even if it is the group
-      // leader. An old client cannot be told to skip that, so it is sent the previous leader id,
-      // and acts as a follower.
+      // leader. Old clients lack the `skipAssignment` flag, so name the member's previous id as the
+      // leader: the client then believes that another member leads.
       turn.answer(
         call,
         request.canSkipAssignment

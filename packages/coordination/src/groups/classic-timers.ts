@@ -34,8 +34,8 @@ export class ClassicTimers {
   /** Removes one expired rebalance timer, if there is any, and returns it with its group id. */
   take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
-      // The broker was frozen, so restart all timers. Clear them first: the queue would still
-      // report the old deadline, and the next call would detect the same freeze again.
+      // A timer is long overdue, so this process was probably paused. Restart all timers. Clear the
+      // queue first, or it would still report the overdue deadline, and trigger another restart.
       this.#deadlines.clear();
       for (const [groupId, wait] of this.#waits) this.start(groupId, wait, nowMs);
       return undefined;

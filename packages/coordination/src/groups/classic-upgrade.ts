@@ -24,7 +24,7 @@ export function upgradeOf(group: ClassicGroup, topics: TopicCatalog): Upgrade {
     throw cannotUpgrade(group, `its members use the protocol type "${group.protocolType}"`);
   }
   const claims = [...group.members.values()].map((member) => claimOf(group, member, topics));
-  // A client computed the assignment, so it may give a partition to two members.
+  // Track the assigned partitions, because a faulty client may have given one to two members.
   const taken = new Map<string, Set<number>>();
   const epoch = group.generation;
   const assigned = claims.map((claim) => take(claim.assigned, taken, epoch));
@@ -64,9 +64,9 @@ function claimOf(group: ClassicGroup, member: ClassicMember, topics: TopicCatalo
 }
 
 /**
- * Returns a classic member's assignment state for the upgrade to KIP-848. `others` are partitions
- * that the member reported as owned, but that are not in its assignment. In a stable group they are
- * marked as being revoked; during a rebalance they count as still assigned.
+ * Converts a classic member's partitions to a KIP-848 assignment. `others` are partitions that the
+ * member says it owns, but is not assigned. If the group is stable, the member must revoke them.
+ * During a rebalance, it keeps them for now.
  */
 function ownership(
   { state }: ClassicGroup,
@@ -179,8 +179,8 @@ export function downgraded(
     );
   }
   classic.protocol = classic.selectProtocol();
-  // A group without a leader rebalances when it is loaded. So the rebalance that must follow this
-  // downgrade happens even after a coordinator failover.
+  // The group must rebalance after its conversion to the classic protocol. Store it without a
+  // leader: if this coordinator fails first, the next one rebalances any group that has no leader.
   classic.leaderId = undefined;
   classic.restore(nowMs);
   return classic;

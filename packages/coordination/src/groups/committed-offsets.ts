@@ -47,7 +47,7 @@ export class TopicOffsets {
   readonly #leaderEpochs: number[] = [];
   readonly #committedMs: number[] = [];
   readonly #movedMs: number[] = [];
-  // These maps have entries only for the few partitions whose value is not the default.
+  // To save memory, these maps omit partitions with the default origin, metadata or expiry time.
   #origins: Map<number, OffsetOrigin> | undefined;
   #metadata: Map<number, string> | undefined;
   #expiresMs: Map<number, number> | undefined;
@@ -114,7 +114,7 @@ export class TopicOffsets {
     else this.#expiresMs?.delete(partition);
   }
 
-  /** Drops all offsets, because the topic was deleted and created again with this id. */
+  /** Drops all offsets because the topic was deleted and re-created. `topicId` is the new topic's id. */
   startOver(topicId: string): void {
     for (const partition of this.partitions()) this.delete(partition);
     this.topicId = topicId;

@@ -1,9 +1,8 @@
 /**
- * A consumer group (KIP-848), as its records describe it. Only replayed records change it.
+ * The state of a consumer group (KIP-848), built by replaying its log records.
  *
- * The group epoch counts the changes of members, subscriptions and topics. Each gives the group a
- * new target: who should have which partitions. Members then move to it one by one, see
- * `reconciliation.ts`.
+ * Each change of members, subscriptions or topics increments the group epoch, and leads to a new
+ * target assignment. `reconciliation.ts` moves each member towards that assignment.
  */
 import type { Actor } from '@relevo/base/rights';
 import type { Caller, GroupState, Subscription } from './group-calls.ts';
@@ -76,8 +75,8 @@ export class ConsumerGroup {
   topicsHash = 0;
   readonly members: Map<string, GroupMember> = new Map();
   /**
-   * Members whose partitions have changed within their epoch, and that have not reported them yet.
-   * If that answer was lost, the epoch does not show it, and librdkafka does not ask for it again.
+   * The members that were sent a new assignment without a new member epoch, and have not confirmed
+   * it. It is resent until they do, because their epoch would not reveal a lost response.
    */
   readonly unconfirmed: Set<string> = new Set();
   readonly targets: Map<string, Partitions> = new Map();
@@ -112,7 +111,7 @@ export class ConsumerGroup {
     return this.targets.get(memberId) ?? NO_PARTITIONS;
   }
 
-  /** Who has the partition, or has not yet given it up. */
+  /** Returns the id of the member that owns the partition, even if that member has been told to revoke it. */
   ownerOf(topicId: string, partition: number): string | undefined {
     return this.#owners.get(topicId)?.get(partition);
   }

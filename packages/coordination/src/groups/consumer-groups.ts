@@ -172,7 +172,7 @@ export class ConsumerGroups {
     return response && { response, records: [], notices: [] };
   }
 
-  /** Extends the session of a member that has reached its target assignment. Otherwise returns undefined. */
+  /** Extends a member's session. Returns undefined instead if the member must send a full heartbeat. */
   renew(request: MemberInEpoch, now: Now): ConsumerHeartbeatAnswer | undefined {
     const group = this.groups.get(request.group);
     const member = group?.members.get(request.memberId);
@@ -208,7 +208,7 @@ export class ConsumerGroups {
     const reason = `member ${nameOf(member.id, member.facts)} was removed by an administrator`;
     this.#remove(change, [member.id], reason);
     const outcome = this.#outcome(change, member.id, undefined);
-    // Prompt the removed member to send a heartbeat now: it keeps consuming until one is refused.
+    // Ask the removed member to send a heartbeat now, so that it learns of its removal at once.
     return { ...outcome, notices: [{ group: group.id, memberId: member.id }, ...outcome.notices] };
   }
 
@@ -437,8 +437,8 @@ export class ConsumerGroups {
   }
 
   /**
-   * Expires members, matches topic patterns, or checks for changed topics. It stops after the first
-   * of these that produces records, because the next would see groups without those changes.
+   * Runs three tasks: expiring members, matching topic patterns, and checking for changed topics.
+   * Once a task produces log records, the others wait for the next tick, when those are applied.
    */
   tick(now: Now): Outcome<undefined> {
     const steps = [this.#expire(now), this.#continueSearch(now), this.#checkTopics(now)];

@@ -100,7 +100,7 @@ export interface OffsetRound {
 export interface CopyOffsets extends OffsetRound {
   readonly group: string;
   readonly topicId: string;
-  /** The source cluster's committed offsets. From metadata.version 17 on, -1 means that one was deleted there. */
+  /** The group's committed offsets in the source cluster. -1 deletes an offset (from metadata.version 17 on). */
   readonly offsets: readonly (Pick<CommittedOffset, 'partition' | 'offset' | 'metadata'> & {
     readonly isPermanent?: boolean;
   })[];
@@ -114,7 +114,7 @@ export interface FetchedOffset extends CommittedOffset {
 export interface FetchOffsets extends MemberClaim {
   /** Whether to flag a partition as unstable if an open transaction has committed an offset for it. Default: false. */
   readonly requireStable?: boolean;
-  /** Set by mirrors, to have never-expiring offsets returned with the sentinel leader epoch -4. Default: false. */
+  /** If true, offsets that never expire are returned with leader epoch -4, so that a mirror can recognize them. */
   readonly marksPermanent?: boolean;
   /** The partitions whose offsets are fetched, or undefined for all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;
@@ -140,7 +140,7 @@ export interface GroupSummary {
   readonly type: GroupType;
   readonly state: GroupState;
   readonly memberCount: number;
-  /** `consumer`, or what classic members joined with (`connect`, …). */
+  /** The group's protocol type, such as `consumer`, or `connect` for Kafka Connect workers. */
   readonly protocolType: string;
 }
 
@@ -171,7 +171,7 @@ export interface PartitionDescription {
   readonly committed:
     | (Pick<CommittedOffset, 'offset' | 'leaderEpoch' | 'metadata'> & {
         readonly committedMs: number;
-        /** When the committed offset last changed its value. A new coordinator may know only the last commit's time. */
+        /** When the committed offset last changed. After a coordinator failover, it may be the last commit's time. */
         readonly movedMs: number;
       })
     | undefined;
@@ -186,7 +186,7 @@ export interface RebalanceDescription {
   readonly waits: readonly {
     /** The member that gave up partitions. */
     readonly memberId: string;
-    /** The member that had to wait until the member `memberId` was ready. */
+    /** The member that was kept waiting during the rebalance. `memberId` is the member that it waited for. */
     readonly forMemberId: string;
     readonly ms: number;
   }[];

@@ -155,7 +155,7 @@ export class GroupChange {
     this.#rebalances.set(epoch, rebalance);
   }
 
-  /** Who has the partition, or has not yet given it up. */
+  /** Returns the id of the member that owns the partition, even if that member has been told to revoke it. */
   ownerOf(topicId: string, partition: number): string | undefined {
     const before = this.before.ownerOf(topicId, partition);
     if (before !== undefined && !this.#members.has(before)) return before;

@@ -120,8 +120,8 @@ export class GroupOffsets {
     const { retentionMs } = request;
     const expireTimestamp =
       retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, NEVER_MS);
-    // Store a never-expiring offset without an expiry time. The only record version with that field
-    // lacks the topic id, so the offset could be applied to a re-created topic of the same name.
+    // Only version 1 of the offset record has an expiry time, but it lacks the topic id that
+    // detects a re-created topic. So avoid that version for offsets that never expire.
     const isPermanent = expireTimestamp === NEVER_MS && this.#topics.hasTimelines?.() === true;
     const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
     const bindings = new Map<string, readonly CoordinatorRecord[]>();
@@ -166,8 +166,8 @@ export class GroupOffsets {
   }
 
   /**
-   * Returns records to write before an offset commit that has an expiry time. The record version
-   * for such commits has no topic id. These records store the id, so that the offset is not applied
+   * Returns extra records that store the topic id for an offset commit with an expiry time. Such a
+   * commit uses an old record version without a topic id, so its offset could otherwise be applied
    * to a re-created topic of the same name.
    */
   #binding(key: OffsetCommitKey, value: OffsetCommitValue): readonly CoordinatorRecord[] {
@@ -204,7 +204,7 @@ export class GroupOffsets {
       const message = `the metadata has ${metadata.length} characters; offset.metadata.max.bytes allows ${limit}`;
       return { code: 'OFFSET_METADATA_TOO_LARGE', message };
     }
-    // A character takes up to three bytes.
+    // UTF-8 needs at most 3 bytes per UTF-16 unit, so short strings need not be encoded to check.
     if (3 * metadata.length > TEXT_BYTES_MAX && utf8Encode(metadata).length > TEXT_BYTES_MAX) {
       const message = `the metadata is too long: up to ${TEXT_BYTES_MAX} bytes can be stored`;
       return { code: 'OFFSET_METADATA_TOO_LARGE', message };
@@ -271,7 +271,7 @@ export class GroupOffsets {
     return offsets.has(partition);
   }
 
-  /** True if the topic was deleted and created again since the commits. */
+  /** Whether these committed offsets belong to an earlier, deleted topic of the same name. */
   #isOfOldTopic(topic: string, offsets: TopicOffsets): boolean {
     const current = this.#topics.find(topic)?.topicId;
     return current !== undefined && !offsets.isOf(current);
@@ -317,8 +317,8 @@ export class GroupOffsets {
   }
 
   loaded(now: Now): void {
-    // Offset records with an expiry time have no topic id, and compaction may have removed the
-    // earlier record that had it. Assume the current topic of that name.
+    // Some loaded offsets have no topic id, because they use an old record version without that
+    // field. Assume that they belong to the topic that has that name now.
     for (const group of this.committed.groupIds()) {
       for (const [topic, offsets] of this.committed.topics(group)) {
         if (offsets.topicId === ZERO_UUID)
@@ -454,7 +454,7 @@ export class GroupOffsets {
 
   #store({ group, topic, partition }: OffsetCommitKey, value: OffsetCommitValue): void {
     const offsets = this.committed.topic(group, topic);
-    // The topic id is still unknown if there was no commit yet, or only commits without a topic id.
+    // The first commit with a topic id determines which topic these offsets belong to.
     if (offsets.topicId === ZERO_UUID) offsets.topicId = value.topicId;
     if (value.topicId !== offsets.topicId && value.topicId !== ZERO_UUID) {
       // The topic was re-created. Drop the offsets that open transactions have for the old topic.

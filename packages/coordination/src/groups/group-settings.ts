@@ -11,8 +11,8 @@ export interface GroupSettings {
    */
   readonly consumerHeartbeatIntervalMs: number;
   /**
-   * `group.consumer.disconnect.grace.ms`: a member that ended its connection without leaving is
-   * removed after this time. Relevo's own. Default: 3,000.
+   * `group.consumer.disconnect.grace.ms`: a member that disconnects without leaving the group is
+   * removed after this time. Kafka has no such setting. Default: 3,000.
    */
   readonly consumerDisconnectGraceMs: number;
   /** `group.consumer.max.size`: members per consumer group. Default: 2^31 - 1. */
@@ -40,7 +40,7 @@ export interface GroupSettings {
    * empty or has stopped reading the topic. Default: 7 days.
    */
   readonly offsetsRetentionMs: number;
-  /** Whether offset expiry is suspended, as after a cluster restore, so that groups can return. Default: false. */
+  /** Whether the expiry of committed offsets is paused, as after a restore from a backup. Default: false. */
   readonly isExpiryPaused?: (wallMs: number) => boolean;
   /** `offsets.retention.check.interval.ms`: how often expired offsets are looked for. Default: 600,000. */
   readonly offsetsRetentionCheckIntervalMs: number;

@@ -312,16 +312,17 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   // ------------------------------------------------------------------------------------------------ time
 
   /**
-   * Offsets must not be read from a deposed coordinator. A member with stale offsets would process
-   * records again, and the new coordinator would accept its commit.
+   * Whether this broker must be sure that it is still the coordinator before it answers. A deposed
+   * coordinator could return old committed offsets, and the consumer would process records again.
    */
   needsLatest({ kind }: GroupRequest): boolean {
     return kind === 'fetchOffsets' || kind === 'describeGroup' || kind === 'copyOffsets';
   }
 
   /**
-   * Whether a request is served while no controller is reachable. Only heartbeats and commits are.
-   * Offset fetches are not, so after a join or leave, a partition's new owner could not start.
+   * Whether a request is served while no controller is reachable. Only heartbeats and offset
+   * commits are. Joins and leaves would move partitions to members that could not fetch their
+   * offsets.
    */
   worksWithoutController({ kind, request }: GroupRequest): boolean {
     if (kind === 'consumerHeartbeat') return request.memberEpoch > 0;
@@ -329,14 +330,19 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   }
 
   /**
-   * Makes SyncGroup fail once a write to the log has failed. The assignment in memory may then be
-   * missing from the log, and members must not use one that the next coordinator does not know.
+   * Whether to refuse the request after a failed log write. This applies to SyncGroup, which could
+   * otherwise return an assignment that was never stored, and that the next coordinator would not
+   * know.
    */
   needsAllWritten({ kind }: GroupRequest): boolean {
     return kind === 'syncGroup';
   }
 
-  /** A member sends its leave only once. If it were lost, its partitions would idle until its session ends. */
+  /**
+   * Whether this is a member's request to leave its group. Clients do not retry those, so a
+   * coordinator that is not ready queues them. Otherwise nobody would read the member's partitions
+   * until its session timed out.
+   */
   isSentOnce({ kind, request }: GroupRequest): boolean {
     const isLeave =
       kind === 'leaveGroup'
@@ -347,8 +353,8 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   tick(now: Now): GroupDecision {
     const { records, notices } = this.#consumers.tick(now);
-    // Run the remaining timers only after these records are applied: they could change the same
-    // group.
+    // Return these records so that they are applied first. The timers below could otherwise act on
+    // an outdated state of the same group.
     if (records.length > 0) return { records, notices, replies: [] };
     const turn = new GroupTurn(now);
     this.#moves.tick(turn);

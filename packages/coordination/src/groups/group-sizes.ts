@@ -61,8 +61,8 @@ export function consumerGroupSize(group: ConsumerGroup): GroupSize {
   });
   const members = sum(group.members.values(), ({ id, facts }) => {
     const texts = textBytes([id, facts.caller.clientId, ...facts.subscription.topics]);
-    // Each partition is stored three times: in the target and current assignments, and in the owner
-    // index.
+    // Count each partition three times: the group holds it in the member's target assignment, in
+    // its current assignment, and in the map from partitions to owners.
     return MEMBER_BYTES + texts + 3 * byTopic(group.target(id));
   });
   return {

@@ -11,7 +11,7 @@ import { isSubset } from './partitions.ts';
 
 /** The longest group id, member id, instance id, client id, rack or protocol name, in characters. */
 export const NAME_MAX = 1024;
-/** Topics that a member can name. To read more, it can use a pattern. */
+/** The most topics that a member can subscribe to by name. Subscription patterns may match more. */
 const SUBSCRIBED_TOPICS_MAX = 10_000;
 const INT32_MAX = 2 ** 31 - 1;
 
@@ -20,7 +20,7 @@ export function checkGroupId(group: string): void {
   checkOffsetsGroupId(group);
 }
 
-/** A group that only stores offsets may have the empty id: it was the default of old clients. */
+/** Validates the group id of an offset request. It may be empty, which was the default in old Kafka clients. */
 export function checkOffsetsGroupId(group: string): void {
   checkLength(group, 'group id', 'INVALID_GROUP_ID');
 }
@@ -108,7 +108,7 @@ function checkJoin({ subscription, rebalanceTimeoutMs, owned }: ConsumerHeartbea
   }
 }
 
-/** A member may be one epoch behind, if it lost the answer that had the new one. */
+/** Throws if a heartbeat's member epoch is wrong. The previous epoch is tolerated, in case a response was lost. */
 export function checkEpoch(
   member: GroupMember,
   epoch: number,

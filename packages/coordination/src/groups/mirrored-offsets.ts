@@ -41,8 +41,8 @@ export class MirroredOffsets {
   }
 
   /**
-   * Stores a group's offsets that a mirror has copied from its source cluster. `isSettled` says
-   * whether the subscriptions of the group's members in this cluster are known.
+   * Stores a group's offsets that a mirror has copied from its source cluster. `isSettled` is false
+   * while the local group is rebalancing, so that its subscriptions may be about to change.
    */
   copy(
     request: CopyOffsets,
@@ -92,7 +92,7 @@ export class MirroredOffsets {
     return { records, response: isAhead ? [warning] : [] };
   }
 
-  /** Returns records that exempt an idle group's offsets from expiry during mirroring, or end that exemption. */
+  /** Returns records that mark a group's offsets as non-expiring while the topic is mirrored, or unmark them after. */
   renewal(
     group: string,
     topic: string,

@@ -8,7 +8,7 @@ import type { StoredOffset } from './committed-offsets.ts';
 type Origin = StoredOffset['origin'];
 
 const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
-/** Stored in place of the leader epoch to mark a committed offset as never expiring, and to say who wrote it. */
+/** Offsets that never expire are stored with one of these fake leader epochs, depending on who committed them. */
 const PERMANENT_EPOCH_OF_ORIGIN = { client: -4, mirror: -5, clientWhileMirrored: -6 };
 export const NEVER_MS: number = Number.MAX_SAFE_INTEGER;
 

@@ -18,7 +18,7 @@ export interface OffsetRules {
   checkDelete(): void;
   /** Whether the group subscribes to the topic. If so, its offsets there cannot be deleted, and do not expire. */
   reads(topic: string): boolean;
-  /** When the group stopped reading the partition; 0: unknown. */
+  /** Returns the time at which the group stopped reading the partition, or 0 if that is unknown. */
   stoppedMs(topicId: string, partition: number): number;
   deletion(): readonly CoordinatorRecord[];
 }

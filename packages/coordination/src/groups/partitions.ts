@@ -4,7 +4,7 @@ import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Partition numbers by topic id. A topic without partitions has no entry. */
 export type Partitions = ReadonlyMap<string, ReadonlySet<number>>;
-/** A member's partitions by topic id, each with the epoch in which it got it. No inner map is empty. */
+/** A member's partitions: topic id → partition → the epoch in which it was assigned. No inner map is empty. */
 export type OwnedPartitions = ReadonlyMap<string, ReadonlyMap<number, number>>;
 /** The new owner of each reassigned partition, by topic id. Undefined means that nobody gets it. */
 export type Moves = ReadonlyMap<string, ReadonlyMap<number, string | undefined>>;

@@ -39,8 +39,7 @@ export function patternSize(pattern: string): number {
     frame.last = last;
   };
   while (!reader.isAtEnd) {
-    // Flags like `(?i)` and an empty `\Q\E` are skipped: a `{n}` after them repeats the element
-    // before.
+    // Skip flags like `(?i)`, and an empty `\Q\E`. They match nothing: `a(?i){3}` repeats the `a`.
     if (reader.take(FLAGS)) continue;
     const quoted = reader.take(QUOTATION)?.[1];
     if (quoted !== undefined) {
@@ -97,7 +96,8 @@ class PatternReader {
 
   skipCharacterOrClass(): void {
     if (this.take(/\[\^?/y)) {
-      // A closing bracket at the beginning belongs to the class.
+      // Always consume one item, because a `]` that comes first is a literal character, as in
+      // `[]a]`.
       do this.#skipItemOfClass();
       while (!this.isAtEnd && !this.take(/\]/y));
     } else if (!this.#takeUnicodeClass()) this.take(CHARACTER);

@@ -1,7 +1,7 @@
 /**
  * Holds the offset commits of open transactions (KIP-447). Each takes effect when its transaction
- * commits, unless a commit that is later in the log has taken effect for that partition. So the
- * last record wins, as in compaction.
+ * commits. If a group has several commits for one partition, the last in log order wins, whatever
+ * the order in which their transactions end. Log compaction gives the same result.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';

@@ -67,8 +67,8 @@ export class RebalanceHistory {
       let moves = this.#lastMoves.get(topicId);
       if (moves === undefined) this.#lastMoves.set(topicId, (moves = new Map()));
       for (const [partition, afterMs] of partitions) {
-        // A rebalance's record is written again when it completes. Skip the partition if a newer
-        // rebalance has moved it meanwhile.
+        // Skip the partition if a newer rebalance has moved it. Rebalances can be replayed out of
+        // order, because each is written to the log a second time when it completes.
         if ((moves.get(partition)?.epoch ?? 0) > epoch) continue;
         moves.set(partition, { epoch, atMs: rebalance.startedMs + afterMs });
       }

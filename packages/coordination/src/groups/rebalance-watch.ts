@@ -17,7 +17,7 @@ interface Move {
   /** How long after the start of the rebalance the old owner released the partition. */
   releasedAfterMs: number | undefined;
   arrivedAfterMs: number | undefined;
-  /** The member that was last notified that it can release or take the partition. */
+  /** The member that was last prompted to send a heartbeat, in order to revoke or receive this partition. */
   told: string | undefined;
 }
 
@@ -35,8 +35,8 @@ export class RebalanceWatch {
 
   started(change: GroupChange, moved: Moves): void {
     for (const [epoch, { startedMs, moves }] of this.#open) {
-      // Earlier, unfinished rebalances stop tracking the partitions that the new rebalance moves
-      // again.
+      // A partition that the new rebalance moves no longer counts as part of an earlier, unfinished
+      // rebalance.
       const left = moves.filter((move) => !hasPartition(moved, move.topicId, move.partition));
       this.#open.set(epoch, { startedMs, moves: left });
     }

@@ -116,7 +116,7 @@ export function hiddenTopics(change: GroupChange, read: Iterable<CatalogTopic>):
 
 const HASH_PRIME = 0x0100_0193;
 
-/** Hashes the topics' ids and partition counts into 53 bits. `hidden` lists topics that ACLs hide from members. */
+/** Hashes topic ids, partition counts and the topics that ACLs hide, to detect when a group must rebalance. */
 export function hashTopics(topics: Iterable<CatalogTopic>, hidden: readonly string[] = []): number {
   const texts = [...topics].map(({ topicId, partitionCount }) => `${topicId} ${partitionCount}\n`);
   let low = 0x811c_9dc5;

@@ -24,7 +24,7 @@ export type MemberState = 'stable' | 'unrevoked' | 'unreleased';
 export interface MemberAssignment {
   readonly state: MemberState;
   readonly epoch: number;
-  /** The member may still send its previous epoch, if the answer with the new one was lost. */
+  /** The member's epoch before the last change. It is still accepted, in case a heartbeat response was lost. */
   readonly previousEpoch: number;
   readonly assigned: OwnedPartitions;
   /** The partitions that the member still owns, but must give up. */
@@ -61,7 +61,7 @@ export function canProgress(current: MemberAssignment, goal: Goal): boolean {
   return next !== current && (next.state === 'unrevoked' || !isSame(current, next));
 }
 
-/** Whether two assignments of a member are equal. It compares only sizes, so one must be a subset of the other. */
+/** Whether two assignments have the same size. Use it to test equality only if one contains the other. */
 const isSame = (a: MemberAssignment, b: MemberAssignment): boolean =>
   countPartitions(a.assigned) === countPartitions(b.assigned) &&
   a.revoking.size === b.revoking.size;

@@ -3,7 +3,7 @@ import type { Caller } from './callers.ts';
 import type { TopicPartitions } from './topic-catalog.ts';
 
 /**
- * Refusals:
+ * A share group heartbeat (KIP-932). It can fail with:
  *
  * - UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH: join again with epoch 0. The member keeps its records.
  * - GROUP_ID_NOT_FOUND: the id belongs to a consumer group.
@@ -49,7 +49,7 @@ export interface ShareGroupDescription {
 
 export interface LockShareGroup {
   readonly group: string;
-  /** The topics whose start offsets the operator will set. If there are any, a missing group is created. */
+  /** The topics whose start offsets will be set. Unless this is empty, the share group is created if needed. */
   readonly topicIds: readonly string[];
 }
 
@@ -57,8 +57,9 @@ export interface ShareGroupCalls {
   readonly shareHeartbeat: [ShareHeartbeat, ShareHeartbeatAnswer];
   readonly describeShareGroup: [{ readonly group: string }, ShareGroupDescription];
   /**
-   * Keeps members out of an empty group while an operator changes its offsets. The lock ends by itself after 30 s, or
-   * when the coordinator changes. Refused with NON_EMPTY_GROUP.
+   * Keeps members from joining a share group while an operator changes its offsets. Fails with
+   * NON_EMPTY_GROUP if it has members. The lock expires after 30 s, or when the coordinator
+   * changes.
    */
   readonly lockShareGroup: [LockShareGroup, { readonly exists: boolean }];
   /** Releases a lock from `lockShareGroup`. If `deletes` is true, it also deletes the group. */

@@ -20,7 +20,7 @@ export interface ShareGroup {
   readonly id: string;
   /** The group epoch. It increases when a member joins, leaves, or gets other topics or partitions. */
   epoch: number;
-  /** When the epoch last grew, ms since 1970. */
+  /** When the group epoch was last incremented, in ms since 1970. */
   changedMs: number;
   /** The topics for which the share coordinator may have state of the group. */
   topicIds: ReadonlySet<string>;
@@ -67,7 +67,10 @@ export const SHARE_RECORD_TYPES: ReadonlySet<number> = new Set(
   [ASSIGNMENT, MEMBER, EPOCH, TOPICS].map(({ type }) => type),
 );
 
-/** Applies a record to `groups`. Any non-tombstone creates its group, as earlier records may be compacted away. */
+/**
+ * Applies a log record to its share group. Unless it is a tombstone, the group is created if it is
+ * missing. Compaction may have removed the record that first created the group.
+ */
 export function replayShareRecord(
   groups: Map<string, ShareGroup>,
   type: number,

@@ -104,7 +104,7 @@ export class ShareGroups {
     return this.#groups.get(id)?.members.has(memberId) === true;
   }
 
-  /** Creates the share groups of mirrored queues, so that operators find them before a worker joins. */
+  /** Creates a share group for each queue mirrored from another cluster, so that it is listed even without members. */
   *adopt(adoption: Adoption): Steps {
     const read = new Map<string, Set<string>>();
     for (const { group, topicId } of ofType(adoption.entries, 'queue')) {
@@ -142,7 +142,8 @@ export class ShareGroups {
     const facts = factsOf(request, before);
     const topics = facts.subscribedTopicNames.flatMap((name) => this.#deps.topics.find(name) ?? []);
     if (known !== undefined && sameFacts(facts, before) && hasAll(known, topics)) {
-      // A client that may have missed a response resends its topics, so then resend the assignment.
+      // Resend the assignment if the client may have missed a response. It shows that by sending an
+      // old epoch, or by repeating its subscription.
       const knowsIt = memberEpoch === known.memberEpoch && request.topics === undefined;
       const assignment = knowsIt ? undefined : topics.map(allPartitions);
       const response = { memberId, memberEpoch: known.memberEpoch, ...times, assignment };
@@ -192,7 +193,7 @@ export class ShareGroups {
     throw new ApiError('GROUP_MAX_SIZE_REACHED', message);
   }
 
-  /** Returns the record that adds topics to the group's list. It also drops deleted topics from the list. */
+  /** Returns the log record that adds to the list of topics that a share group has read, and drops purged topics. */
   #addTopics(group: ShareGroup, topicIds: readonly string[]): CoordinatorRecord[] {
     if (topicIds.every((topicId) => group.topicIds.has(topicId))) return [];
     const added = new Set(topicIds);
@@ -315,7 +316,10 @@ export class ShareGroups {
     );
   }
 
-  /** Deletes idle groups whose topics are all gone. While a topic exists, its queue may still have jobs. */
+  /**
+   * Deletes share groups that have long had no members, and whose topics have all been permanently
+   * deleted. As long as one of its topics exists, a group may still have unfinished jobs there.
+   */
   #expire(now: Now): CoordinatorRecord[] {
     const { offsetsRetentionMs, offsetsRetentionCheckIntervalMs } = this.#settings;
     const expired = [...this.#groups.values()].filter(

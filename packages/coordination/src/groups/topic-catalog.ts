@@ -7,7 +7,7 @@ export interface CatalogTopic {
   /** The topic name used in the keys of offset commit records. Default: `name`. */
   readonly storageName?: string;
   readonly partitionCount: number;
-  /** Racks of the partition's replicas, without repeats; empty: unknown. */
+  /** Returns the distinct racks of the partition's replicas, or an empty list if they are unknown. */
   racks(partition: number): readonly string[];
 }
 
@@ -19,7 +19,7 @@ export interface TopicCatalog {
   storedAs(storageName: string): CatalogTopic | undefined;
   /** Whether the topic is deleted, but can be restored. Its state must be kept, and not shown. */
   isHidden(topicId: string): boolean;
-  /** Whether a mirror still copies the topic's group offsets, or would if it were not paused. Default: false. */
+  /** Whether the topic is being mirrored from another cluster, even if that mirror is paused. Default: false. */
   isMirrored?(topicId: string): boolean;
   /** Whether the topic is a mirror's copy, and not yet promoted. Default: false. */
   isReadOnly?(topicId: string): boolean;

@@ -17,11 +17,11 @@ const PATTERN_SIZE_MAX = 10_000;
 export const STEPS_PER_SLICE = 1_000_000;
 /** The fixed cost of matching one topic name, whatever its length. */
 const STEPS_PER_NAME = 500;
-/** The total size of the cache of compiled patterns. Each pattern counts as at least `KEPT_SIZE_MIN`. */
+/** The size limit of the cache of compiled topic patterns, roughly in regex instructions. */
 const KEPT_SIZE_MAX = 50_000;
 const KEPT_SIZE_MIN = 50;
 
-/** The work of matching one name, in the worst case. */
+/** Estimates the worst-case cost of matching a topic name against a regex with this many instructions. */
 export const stepsToMatch = (instructions: number, name: string): number =>
   STEPS_PER_NAME + instructions * name.length;
 

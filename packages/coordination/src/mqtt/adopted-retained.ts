@@ -45,8 +45,8 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
     )
       yield messages.write(name, undefined);
   }
-  // Rebuild the retained messages from the truncated log: a removed record may have replaced an
-  // older retained message, which is now the current one again.
+  // Scan the truncated log for retained messages again. If the newest retained message of an MQTT
+  // topic was truncated away, the one before it must take its place.
   for (const topic of cutsLogs(adoption) ? others.values() : []) {
     const origins = topics.rows.get(topic.topicId)?.ends;
     if (origins === undefined) continue;

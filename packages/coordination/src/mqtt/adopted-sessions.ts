@@ -1,7 +1,7 @@
 /**
- * Imports from a mirror's source cluster the MQTT sessions that read mirrored topics. A session is
- * imported whole, as soon as one of its topics fails over. If both clusters have a session for a
- * client id, the one that connected last wins, unless the local one belongs to another user.
+ * Imports MQTT sessions from a mirror's source cluster. A session is imported as soon as any topic
+ * that it reads fails over. An existing local session with the same client id is kept instead if it
+ * connected more recently, or belongs to another user.
  */
 import { cutsLogs, ofType, splitKey } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
@@ -24,7 +24,7 @@ interface Sessions {
   readonly userEpoch: (user: string) => number;
 }
 
-/** Maps a topic id in an MQTT session's offsets to a topic of this cluster, or to undefined to drop those offsets. */
+/** Finds the local topic for a topic id in an imported MQTT session. Without one, its offsets are dropped. */
 type Placement = (topicId: string) => Pick<AdoptedTopic, 'topicId' | 'endOf'> | undefined;
 
 export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
@@ -64,9 +64,9 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
       progress: progress && {
         ...progress,
         topics: read.filter((name) => copied.has(name)),
-        // When failing over to an earlier time, forget the QoS 2 packet ids that await PUBREL. The
-        // device may have released one since, and its next message with that id would be dropped as
-        // a duplicate.
+        // When a failover rolls back to an earlier time, forget the QoS 2 packet ids that awaited
+        // PUBREL then. The device may have sent PUBREL since, and may reuse the id for a new
+        // message, which would be dropped as a duplicate.
         received: phase === 'rewinding' ? [] : progress.received,
       },
     });
@@ -86,7 +86,7 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
 export const namesOf = (topics: Adoption['topics']): Set<string> =>
   new Set([...topics.values()].map(({ name }) => name));
 
-/** Maps a `TOPIC_ID/PARTITION` key to the partition's key and end offset in this cluster. */
+/** Translates a `TOPIC_ID/PARTITION` key to this cluster's topic id. Also returns that partition's end offset. */
 export function placeOf(
   key: string,
   placement: Placement,

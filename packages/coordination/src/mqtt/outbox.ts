@@ -20,7 +20,7 @@ import { Waiters, reply } from './waiters.ts';
 import type { WillIndex } from './will-index.ts';
 
 interface Batch extends BatchProducer {
-  /** The number of messages in the batch. They are the oldest that wait to be written to the partition. */
+  /** The number of MQTT messages in the batch, counted from the front of the partition's queue. */
   readonly count: number;
 }
 
@@ -59,8 +59,9 @@ export class Outbox {
   }
 
   /**
-   * Takes over the MQTT messages that the source cluster had yet to write to mirrored topics. Their
-   * batches keep their producer id, so the log deduplicates those that were written after all.
+   * Imports the MQTT messages that were still queued for writing in the mirror's source cluster.
+   * Batches keep their producer id, so a batch that the source did write is recognized as a
+   * duplicate.
    */
   *adopt({ topics, entries }: Adoption): Steps {
     const names = namesOf(topics);

@@ -26,12 +26,12 @@ import { Waiters, reply } from './waiters.ts';
 
 const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;
-/** The most retained messages whose MQTT topic names one query matches against its topic filter. */
+/** The most MQTT topic names that are tested against a topic filter for one page of retained messages. */
 const PAGE_NAMES = 5_000;
 /** The estimated heap size of a new retained message, used to check the memory limit before storing it. */
 const NEW_NAME_BYTES = 700;
 const DELETIONS_MAX = 250;
-/** The largest retained message. It must fit into one batch with the other records of its write. */
+/** The size limit of a retained MQTT message, so that it fits into one batch of the coordinator's log. */
 const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
 
 export type { RetainedMessage };
@@ -42,11 +42,11 @@ export interface RetainedCalls {
    * which the scan began, which are those of an earlier call if the topic is already being scanned.
    */
   follow: [{ readonly topicId: string; readonly ends: Offsets | undefined }, Offsets | null];
-  /** Removes the retained messages of a deleted topic. It takes several calls if there are many. */
+  /** Removes a limited number of a deleted topic's retained messages. Repeat the call until none are left. */
   unfollow: [{ readonly topicId: string }, null];
   /**
-   * Stores or deletes the retained messages that a scan of a partition has found. Returns the MQTT
-   * topic names whose messages did not fit. Only the coordinator's own broker may call it.
+   * Stores or deletes the retained messages that this broker has found by scanning a partition.
+   * Returns the MQTT topic names whose messages were dropped because of size or memory limits.
    */
   index: [
     {
@@ -228,13 +228,13 @@ export class RetainedShard implements Shard<
       const fits = !isRefused && growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;
       if (fits) room -= growth;
       else dropped.push(name);
-      // If a new retained message exceeds the limits, still delete the one that it would replace.
+      // If the new retained message is over the limits, delete the old one anyway: it is outdated.
       return this.#messages.write(name, fits ? message : undefined);
     });
     if (records.length === 0) this.#positions.set(partition, offset);
     else records.push(...this.#stored.write(partition, { offset }));
-    // Answer the queries that waited for the log to be scanned up to this offset. The messages just
-    // found are not applied yet, so send an empty page, which makes the caller ask again.
+    // Wake the queries for retained messages that waited for the scan to reach this offset. The new
+    // messages are not stored yet, so answer with an empty page, which makes the caller ask again.
     const woken = this.#finds.answer(({ before, after }) =>
       this.#hasReached(before, { [partition]: offset }) ? { messages: [], after } : undefined,
     );

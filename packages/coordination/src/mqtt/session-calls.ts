@@ -12,7 +12,7 @@ export interface ConnectionId {
   readonly serial: number;
 }
 
-/** The user of a session, as it was at the latest connect. */
+/** The user who last connected to an MQTT session. */
 export interface SessionOwner {
   readonly user: string;
   /** Distinguishes the user from a deleted one of the same name. Default: 0. */
@@ -35,7 +35,7 @@ export interface StoredSubscription {
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
   readonly identifier?: number | undefined;
-  /** The offset in each partition at which the subscription began. Offsets that the session has passed are removed. */
+  /** The offset at which the MQTT subscription starts in each partition. Removed once delivery has passed it. */
   readonly from: Offsets;
 }
 
@@ -66,7 +66,7 @@ export interface StoredFlight {
   readonly offset: number;
   /** The MQTT topic name, if this delivery is a retained message that is sent for a new subscription. */
   readonly retainedName?: string | undefined;
-  /** PUBREC has arrived. */
+  /** Whether the client has answered this QoS 2 delivery with PUBREC, so that only PUBREL and PUBCOMP remain. */
   readonly isReleased: boolean;
 }
 
@@ -100,7 +100,7 @@ export interface Lane {
 /** An MQTT will or QoS 2 message that the coordinator stores until it is written to its topic. */
 export interface OutboxEntry extends Lane {
   readonly clientId: string;
-  /** Once this message is written, its partition refuses the client's connections with a lower epoch. Default: 0. */
+  /** The epoch of the client's MQTT connection. Partition leaders use it to fence older connections. Default: 0. */
   readonly epoch?: number;
   /** The size of the message as a record in a batch. */
   readonly recordBytes: number;
@@ -133,7 +133,7 @@ export interface SessionCalls {
   ];
   /** Returns the MQTT clients that have a certain will message, identified by its `willKey`. */
   withWill: [{ readonly key: string }, readonly StoredClient[]];
-  /** Attaches a new connection to an MQTT session, unless another has connected since the connection `replaces`. */
+  /** Attaches a new connection to an MQTT session. Returns null if `replaces` is not its latest connection. */
   connect: [
     {
       readonly client: Omit<StoredClient, 'state' | 'connectedMs' | 'isResumed'>;
@@ -143,7 +143,7 @@ export interface SessionCalls {
     },
     null | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean }),
   ];
-  /** Saves an MQTT session atomically and idempotently. Returns false if the connection has lost the session. */
+  /** Saves an MQTT session atomically and idempotently. Returns false if this connection no longer owns it. */
   save: [
     OfConnection & {
       readonly number: number;
@@ -175,7 +175,7 @@ export interface SessionCalls {
     { readonly host: string; readonly serials: readonly number[]; readonly lastSerial: number },
     readonly number[],
   ];
-  /** Returns the next batch of wills and QoS 2 messages for a partition. `written` confirms the previous batch. */
+  /** Returns the next batch of wills and QoS 2 messages to write, and removes the batch that `written` identifies. */
   nextBatch: [
     {
       readonly lane: Lane;

@@ -3,7 +3,7 @@ import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import type { SessionOwner, StoredClient } from './session-calls.ts';
 
 export interface UserCatalog {
-  /** Returns the deleted users, each with an epoch that grows at every deletion. A returned map never changes. */
+  /** Maps each deleted user's name to the sequence number of its last deletion. A returned map never changes. */
   deleted(): ReadonlyMap<string, number>;
   hasPassword(user: string): boolean;
 }
@@ -28,9 +28,9 @@ export class SessionOwners {
   mayReplace(user: string, session: StoredClient): boolean {
     if (session.user === user || session.user === ANONYMOUS_NAME || this.isDeleted(session))
       return true;
-    // Kafka's tools delete only a user's password, and that user's device may still log in with a
-    // certificate. So keep its session, but let another user take the client id while it is
-    // offline.
+    // Another user may take over an offline session's client id if the owner's password was
+    // removed, which is how Kafka's tools delete a user. The session is not ended outright, because
+    // its owner may still log in with a certificate.
     const { state, hadPassword = false } = session;
     return state === 'offline' && hadPassword && this.#users?.hasPassword(session.user) === false;
   }
@@ -38,8 +38,9 @@ export class SessionOwners {
   mayResume({ user, userEpoch = 0 }: SessionOwner, session: SessionOwner): boolean {
     // Any user may resume an anonymous session, so that enabling authentication loses no sessions.
     if (session.user === ANONYMOUS_NAME) return true;
-    // Refuse if the user was deleted, and possibly re-created, since the session began. If only the
-    // client's broker knows of that deletion yet, it shows as a higher `userEpoch`.
+    // A re-created user must not resume the session of a deleted user of the same name. Also
+    // compare the request's `userEpoch`, because the client's broker may learn of a deletion before
+    // this one.
     return (
       session.user === user && userEpoch <= (session.userEpoch ?? 0) && !this.isDeleted(session)
     );

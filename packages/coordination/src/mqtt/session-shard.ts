@@ -45,7 +45,7 @@ import { reply } from './waiters.ts';
 import { WillIndex } from './will-index.ts';
 
 const TICK_MS = 200;
-/** The most clients that one write changes. The others follow with the next write. */
+/** The most MQTT sessions that are updated in one write to the coordinator's log. */
 const CLIENTS_MAX = 1_000;
 const WILL_BYTES_MAX = 4 * 1024 * 1024;
 /** How long an MQTT client is remembered after its session has ended, so that operators can see why it left. */
@@ -103,7 +103,7 @@ export class SessionShard implements Shard<
     this.#outbox,
   ];
   readonly #hosts = new Hosts();
-  /** The deadlines of offline and ended sessions use the wall clock, because they outlast a coordinator. */
+  /** When each offline client's will or session expiry is due. It is wall-clock time, so that it survives failover. */
   readonly #offline = new DeadlineQueue<string>();
   readonly #ended = new DeadlineQueue<string>();
   readonly #placeWill: PlaceWill;
@@ -194,8 +194,8 @@ export class SessionShard implements Shard<
   }
 
   *adopt(adoption: Adoption): Steps {
-    // When this cluster becomes the mirror again, drop the will messages. Their devices have moved
-    // to the other cluster, so publishing the wills later would wrongly report them as offline.
+    // When this cluster changes from source to mirror, drop the stored MQTT wills. The devices now
+    // use the other cluster, so publishing their wills would wrongly report them as offline.
     const left = adoption.phase === 'rejoining' ? namesOf(adoption.topics) : undefined;
     for (const [id, { topic }] of this.#wills.rows)
       if (left?.has(topic)) yield this.#wills.write(id, undefined);
@@ -246,9 +246,8 @@ export class SessionShard implements Shard<
     if (kind !== 'connect') return undefined;
     const { clientId, expirySeconds } = request.client;
     if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
-    // `isGrowth` selects the higher memory limit that is meant for existing clients. A
-    // non-persistent session gets it, because its device may just be reconnecting, and its memory
-    // is freed when it disconnects.
+    // `isGrowth` selects a higher memory limit. Non-persistent sessions get it, because the device
+    // may just be reconnecting, and the memory is freed as soon as it disconnects.
     return { kinds: ['mqtt_sessions'], isGrowth: expirySeconds === 0, code: 'THROTTLED' };
   }
 
@@ -310,17 +309,17 @@ export class SessionShard implements Shard<
   }
 
   /**
-   * Returns the topics that this MQTT session depends on. While one of them is being switched over
-   * to another cluster, the session must not change or end, as that cluster may already have a
-   * copy.
+   * Returns the topics that an MQTT session depends on. The session must not change while any of
+   * them is frozen for a switch to another cluster, because that cluster's copy would miss the
+   * change.
    */
   #topicsThatHold(client: StoredClient, isKept = false): readonly string[] {
     if (client.expirySeconds === 0) return [];
     const { subscriptions, progress } = this.#stateOf(client);
     const { topics = [], received = [] } = progress ?? {};
     if (isKept || topics.length > 0) return topics;
-    // A session with only shared subscriptions or QoS 2 state reads no topic itself. It is copied
-    // to the other cluster when any MQTT topic is switched over, so return all MQTT topics.
+    // This session reads no particular topic, but may have shared subscriptions or QoS 2 state.
+    // Then it moves to another cluster together with any MQTT topic, so it depends on all of them.
     return subscriptions.length + received.length > 0 ? this.#mappedTopics : [];
   }
 
@@ -352,7 +351,7 @@ export class SessionShard implements Shard<
     return held ?? this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
   }
 
-  /** Handles a disconnect. A request to shorten the session's expiry is ignored during a cluster switchover. */
+  /** Handles an MQTT disconnect. The client cannot shorten its session's expiry while its topics are frozen. */
   #disconnect(client: StoredClient, farewell: Request<'leave'>, now: Now): Change {
     const { sendsWill, expirySeconds = client.expirySeconds } = farewell;
     const hold =

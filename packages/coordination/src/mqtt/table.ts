@@ -26,7 +26,7 @@ export function packRow({ bytes = new Uint8Array(), ...fields }: Row): Uint8Arra
   return concatBytes([utf8Encode(`${JSON.stringify(fields)}\n`), bytes]);
 }
 
-/** Decodes a row. Its `bytes` are copied so that they keep no batch alive, and omitted if they are empty. */
+/** Decodes a row of MQTT state. The payload is copied, so that it does not keep a whole log batch in memory. */
 export function unpackRow(packed: Uint8Array): Row {
   const end = packed.indexOf(LINE_FEED) + 1;
   const fields = JSON.parse(utf8Decode(packed.subarray(0, end))) as object;

@@ -3,7 +3,7 @@ import type { OutboxEntry } from './session-calls.ts';
 import { unpackRow } from './table.ts';
 import type { PackedRecord } from './table.ts';
 
-/** Devices are recognized by their MQTT will message, unless more clients than this have the same will. */
+/** If more MQTT clients than this have the same will message, it is too common to identify a device by. */
 const HOLDERS_MAX = 8;
 const FNV_PRIME = 0x01000193;
 

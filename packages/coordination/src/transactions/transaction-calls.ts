@@ -82,8 +82,8 @@ export interface TransactionCalls {
   /** Commits or aborts a transaction. Returns the producer id and epoch to use for the next one. */
   endTransaction: [EndTransaction, ProducerIdentity];
   /**
-   * Aborts a transaction for an operator. With `isCut`, the producer id is also fenced permanently,
-   * which is needed before a mirror truncates its records. Older coordinators ignore `isCut`.
+   * Aborts a transaction for an operator. `isCut` also fences the producer id permanently; mirrors
+   * set it before they truncate that producer's records. Older coordinators ignore `isCut`.
    */
   abortTransaction: [
     OfTransaction & { readonly isCut?: boolean | undefined },

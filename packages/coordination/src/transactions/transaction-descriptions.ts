@@ -27,7 +27,7 @@ export function describe(
   };
 }
 
-/** Throws INVALID_REQUEST if too many transactions pass the filter. */
+/** Lists the transactions that match the filter. Throws INVALID_REQUEST if there are too many. */
 export function list(
   table: TransactionTable,
   filter: TransactionFilter,

@@ -216,7 +216,7 @@ export class TransactionShard implements Shard<
 
   // ----------------------------------------------------------------------------------------- calls
 
-  /** Completes the transaction of `id` if all its markers are written, and then handles `calls` in order. */
+  /** Handles requests for one transactional id. First completes its transaction if all markers are written. */
   #advance(
     draft: Draft,
     id: string,
@@ -304,8 +304,8 @@ export class TransactionShard implements Shard<
   }
 
   /**
-   * Resolves the request's topic ids to names, and throws for an unknown partition. Because of this
-   * check, the code that writes markers can assume that an unknown topic has been deleted.
+   * Resolves the request's topic ids to names, and throws for an unknown partition. So a topic that
+   * is unknown later, when the transaction's markers are written, must have been deleted.
    */
   #named({ transactionalId, partitions }: AddPartitions): readonly TopicPartitions[] {
     return partitions.map(({ topicId, partition }) => {

@@ -128,9 +128,10 @@ export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Tra
 });
 
 /**
- * Permanently fences a producer whose records are lost in a restore or cluster failover, and aborts
- * its ongoing transaction. The epoch jumps to the maximum, because the lost part of the transaction
- * log may have issued higher epochs. The transactional id's next producer gets a new producer id.
+ * Permanently fences a producer that has lost records in a restore or cluster failover, and aborts
+ * its open transaction. The epoch is set to the maximum, because the producer may hold a higher
+ * epoch than the restored state shows. The next producer with this transactional id gets a new
+ * producer id.
  */
 export const cutOff = (known: Omit<Transaction, 'former'>, wallMs: number): Transaction => ({
   ...known,
@@ -196,8 +197,8 @@ function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIde
       : notCurrent(known, request);
   }
   if (identityOf(known).producerEpoch <= PRODUCER_EPOCH_MAX) return answered(known);
-  // The coordinator's own abort has bumped the producer epoch past its maximum. Issue a new
-  // producer id, once the abort markers are written.
+  // An abort, for example after a timeout, has used up the producer's last epoch. Issue a new
+  // producer id once the abort markers are written.
   if (isPrepared(known)) return { next: known, answer: 'wait' };
   return answered(withUsableEpoch(known, request.spareProducerId));
 }

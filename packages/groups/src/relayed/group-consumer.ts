@@ -184,14 +184,14 @@ export class GroupConsumer {
   #noteProcessed(held: Held, next: NextOffset): void {
     const { topicId, topic, partition } = held;
     const name = partitionName(topic, partition);
-    // Commit nothing for a partition that was lost: another member may have read it again by now.
+    // Do not commit for a partition that this member has lost: it may have a new owner by now.
     if (this.#held.get(name) !== held) return;
     this.#toCommit.set(name, { topicId, topic, partition, ...next, metadata: '' });
   }
 
   /**
-   * Advances the offset to commit past transaction markers and aborted records. The client never
-   * gets those, so they count as processed as soon as the records before them are.
+   * Moves the consumer's position past transaction markers and aborted records. The client never
+   * receives those, so they count as processed once the records before them are.
    */
   #skip(held: Held): void {
     const next = this.#isFinishing ? undefined : held.reader?.skip();
@@ -329,8 +329,8 @@ export class GroupConsumer {
   }
 
   /**
-   * Commits the start offset of a partition that has no committed offset, before any record is
-   * read. Otherwise, after a rebalance, the next owner could reset to a later offset, and skip
+   * Commits the initial position in a partition that has no committed offset, before reading from
+   * it. Otherwise, after a rebalance, the next owner could start at the new log end, and skip
    * records that this member had not finished.
    */
   async #commitStart(held: Held): Promise<void> {
@@ -413,7 +413,7 @@ export class GroupConsumer {
       if (held.isLeaving) continue;
       const portion = held.reader?.take(this.#recordsMax);
       if (portion === undefined) continue;
-      // Move this partition to the end, so that the other partitions come first next time.
+      // Move this partition to the end of the map, so that partitions are served round-robin.
       this.#held.delete(name);
       this.#held.set(name, held);
       return { held, portion };
@@ -440,12 +440,12 @@ export class GroupConsumer {
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
         if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
-        // A newly assigned partition is read only once it has a committed offset, which this commit
-        // may have stored. If part of the commit was refused, the next heartbeat tries again.
+        // Reading a new partition starts only once its initial offset is committed, which may just
+        // have happened. If an offset was refused, wait for the next heartbeat before trying again.
         if (refusals.length === 0) void this.#startReaders();
       }
     } catch (error) {
-      // After a retriable error, the next answered heartbeat repeats the commit.
+      // If the error is retriable, the commit is repeated after the next successful heartbeat.
       this.#failed(member, error);
       return;
     } finally {

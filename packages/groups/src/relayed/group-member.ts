@@ -89,10 +89,9 @@ export class GroupMember {
       idOf: ({ correlationId }) => correlationId,
       onNotice: () => void this.#beat(),
       onEnd: () => {
-        // The stream to the coordinator has ended, so shorten the member's lease: the time for
-        // which it may go on reading. The cause may be a harmless change of coordinator. But the
-        // coordinator may also have lost the stream long ago, and be about to reassign the
-        // partitions.
+        // The stream to the coordinator has ended, so shorten the time for which this member may
+        // keep reading. The coordinator may have noticed the disconnect much earlier, and may be
+        // about to give the partitions to another member.
         this.#state.lease.cut();
         this.#coordinator = undefined;
         if (!this.#isBeating) this.#beatLater();
@@ -255,8 +254,7 @@ export class GroupMember {
     if (this.#isOver) return;
     this.#disconnect();
     this.#isBeating = false;
-    // Retry retriable errors. DISK_FULL is retried only for a consumer that has already joined: a
-    // consumer that cannot even join must get the error, so that it learns why.
+    // Do not retry DISK_FULL while joining the group: the client would wait without learning why.
     if (error.retriable && (error.code !== 'DISK_FULL' || this.#state.isMember)) {
       this.#beatLater();
       return;

@@ -58,13 +58,13 @@ export class GroupReader {
   #consumer: Consumer | undefined;
   #records: readonly ConsumedRecord[] = [];
   #next: NextOffset;
-  /** The offset that the underlying consumer has reached, counting markers and aborted records. */
+  /** The offset up to which the partition has been fetched, including transaction markers and aborted records. */
   #readTo: NextOffset | undefined;
   #missingFrom: number | undefined;
   #failures = 0;
   #retry: TimerHandle | undefined;
   #isStopped = false;
-  /** The buffered records were dropped for lack of memory, and nothing is read until `resume`. */
+  /** True after this reader's buffer was dropped to free memory. It reads nothing until `resume` is called. */
   #isSuspended = false;
 
   constructor(deps: GroupReaderDeps, options: GroupReaderOptions, events: GroupReaderEvents) {
@@ -185,10 +185,7 @@ export class GroupReader {
     this.#again(name, error);
   }
 
-  /**
-   * Continues at the start of the log after OFFSET_OUT_OF_RANGE: retention was faster than the
-   * group, or the log was lost.
-   */
+  /** Handles OFFSET_OUT_OF_RANGE, for example after retention deleted unread records: restarts at the log start. */
   async #skipMissing(name: string): Promise<void> {
     const start = await this.#deps.offsets.find(this.topic, this.partition, EARLIEST);
     if (this.#isStopped) return;

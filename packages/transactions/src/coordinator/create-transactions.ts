@@ -111,7 +111,7 @@ function createCoordinators(
  * is `__consumer_offsets`.
  */
 function topicOf(image: ClusterImage, topicId: string, partition: number): string | undefined {
-  // The cast is safe: an invalid id is just not found.
+  // The topic id need not be validated before the cast: an invalid id matches no topic.
   const topic = image.topicsById.get(topicId as Uuid);
   if (topic?.partitions[partition] === undefined) return undefined;
   return topic.internal && topic.name !== GROUPS_TOPIC ? undefined : topic.storageName;

@@ -24,10 +24,7 @@ import { MARKER_TIMEOUT_MS } from './marker-writer.ts';
  * leader still answers if its replicas are slow.
  */
 const CALL_TIMEOUT_MS = MARKER_TIMEOUT_MS + 1_000;
-/**
- * A warning is logged after this many failed attempts to deliver a transaction marker. Together
- * they take longer than a failover.
- */
+/** Log a warning after this many failed attempts to write a transaction marker: more than a failover causes. */
 const WARN_AFTER_ATTEMPTS = 30;
 
 export interface MarkerSenderDeps extends Pick<Ports, 'timers' | 'random' | 'logger' | 'metrics'> {
@@ -121,8 +118,8 @@ export class MarkerSender {
     try {
       await this.#deps.writeMarker(leader, ordered, CALL_TIMEOUT_MS);
     } catch (error) {
-      // A partition that has seen a later producer epoch has no open transaction of this epoch, and
-      // needs no marker.
+      // Ignore INVALID_PRODUCER_EPOCH. The partition has seen a later epoch of this producer, so
+      // this transaction is not open there, and needs no marker.
       if (!(error instanceof ApiError && error.code === 'INVALID_PRODUCER_EPOCH')) throw error;
     }
   }

@@ -10,7 +10,7 @@ import type {
 
 /** How long the replicas may take to commit a marker. */
 export const MARKER_TIMEOUT_MS = 3_000;
-/** Limit for the pairs of a producer and a partition whose last marker is remembered. */
+/** The most (producer, partition) pairs whose last transaction marker is remembered, to detect duplicates. */
 const REMEMBERED_MAX = 100_000;
 
 export interface MarkerWriterDeps {
@@ -71,8 +71,9 @@ export class MarkerWriter {
   }
 
   /**
-   * Throws unless the partition is still a read-only mirror, and led by this broker. Such a
-   * partition has refused the transaction's records, so it needs no transaction marker.
+   * Confirms that this broker still leads the partition, and that it is a read-only mirrored copy;
+   * throws otherwise. Producers cannot write to such a partition, so it needs no transaction
+   * marker.
    */
   async #confirmMirrored(at: PartitionAddress): Promise<void> {
     const { partitions } = this.#deps;

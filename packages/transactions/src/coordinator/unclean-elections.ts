@@ -1,6 +1,7 @@
 /**
- * Remembers when this broker has learned of unclean elections, so that its coordinators do not commit a transaction that may
- * have lost records in one. Every broker keeps the times, because a coordinator often moves in the same failure.
+ * Records when partitions had unclean leader elections. A transaction that was open then may have
+ * lost records, and must not commit. Every broker records this, because the failure that caused the
+ * election may also make it the transaction's new coordinator.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { MetadataDelta } from '@relevo/controller/replay';

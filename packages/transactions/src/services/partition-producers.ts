@@ -167,8 +167,8 @@ export class PartitionProducers {
       const message = `the transaction at offset ${firstOffset} of ${name} is not hanging: it belongs to "${live.transactionalId}" and is ${live.state}. Abort it by its transactional id, so that all its partitions agree`;
       throw new ApiError('INVALID_TXN_STATE', message);
     }
-    // The transaction may have ended while the coordinators were asked, and the producer may have
-    // started another one.
+    // Check that the same transaction is still open. While the coordinators were being queried, the
+    // producer may have ended it and started another.
     const again = this.#openProducer({ topic, partition, producerId, producerEpoch });
     if (again.transaction?.firstOffset !== firstOffset) throw notOpen(named);
     await markerWriter.write(this.#addressOf(named), {

@@ -5,10 +5,10 @@ import { NO_MEMBER } from '@relevo/groups/group-service';
 import type { Groups } from '@relevo/node/coordinators/groups';
 
 /**
- * Checks the offset commit of a redrive (sending dead letters back to their queue), and returns the
- * commit to store. The stored offset's metadata may list dead letters that were already retried or
- * discarded. An older client cannot read that list and would send them again, so its commit is
- * refused. `redrive-position.ts` has the format.
+ * Checks the offset commit of a client that sends dead letters back to their queue (a redrive), and
+ * returns the commit to store. The group's offset metadata may list dead letters to skip, because
+ * they were already retried or discarded (see `redrive-position.ts`). Old clients ignore that list,
+ * so their commit is refused if there is one.
  */
 export async function guardRedrive(
   groups: Pick<Groups, 'callHere'>,

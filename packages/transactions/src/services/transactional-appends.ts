@@ -50,10 +50,9 @@ export class TransactionalAppends {
   /** Batches that wait for the coordinator, by partition and producer. */
   readonly #waiting = new Map<string, Batch[]>();
   /**
-   * For each producer's verification guard (KIP-890), the lowest sequence number that was refused
-   * because the transaction coordinator was unreachable. Later batches are refused until that one
-   * is retried. A log accepts any sequence number from a producer that it does not know yet, so
-   * they could otherwise be written out of order.
+   * The lowest sequence number that was refused because the transaction coordinator could not be
+   * reached, per producer and partition. Later batches are refused until that batch is retried.
+   * Otherwise they could overtake it, because a log accepts any first sequence from a new producer.
    */
   readonly #missing = new WeakMap<VerificationGuard, number>();
 
@@ -66,7 +65,7 @@ export class TransactionalAppends {
     const { partitions, image } = this.#deps;
     const { topicId, partition, transactionalId = '', verifyOnly = false } = request;
     const header = headerOf(request.batch);
-    // The cast is safe: an invalid id is just not found.
+    // The topic id need not be validated before the cast: an invalid id matches no topic.
     const isInternal = image().topicsById.get(topicId as Uuid)?.internal === true;
     if (header === undefined || !header.isTransactional || header.isControl || isInternal) {
       // Malformed, non-transactional and control batches, and those for internal topics, need no
@@ -105,8 +104,8 @@ export class TransactionalAppends {
     const batches = [first];
     this.#waiting.set(key, batches);
     const verification = await this.#confirm(write, guard, first);
-    // The list can grow during this loop: an answer can resume a paused connection, whose batches
-    // are added at the end.
+    // `batches` can grow during this loop: answering one batch may resume a paused connection,
+    // which then delivers more batches synchronously.
     for (const batch of batches) {
       try {
         this.#settle(batch, verification);
@@ -118,8 +117,9 @@ export class TransactionalAppends {
   }
 
   /**
-   * Asks the transaction coordinator to add or verify the partition. Retries after a retriable
-   * error, or if a marker of the producer arrived meanwhile, which invalidates the guard (KIP-890).
+   * Asks the transaction coordinator to add the partition to the transaction, or to verify that it
+   * is in it. Asks again after a retriable error, or if a marker shows that the transaction may
+   * have ended.
    */
   async #confirm(
     write: TransactionalWrite,
@@ -163,9 +163,9 @@ export class TransactionalAppends {
     } else {
       this.#missing.delete(verification);
       partitions.append(request, request.batch, { ...options, guard: verification }, (outcome) => {
-        // A transaction marker can invalidate the verification guard while the batch is
-        // decompressed. The log then answers INVALID_TXN_STATE, after which producers give up, so a
-        // retriable code replaces it.
+        // The log answers INVALID_TXN_STATE if a marker for this producer arrived while the batch
+        // was being decompressed. Producers treat that error as fatal, so return a retriable one
+        // instead.
         const isVoid = outcome.kind === 'refused' && outcome.code === 'INVALID_TXN_STATE';
         done(isVoid ? { ...outcome, ...unconfirmed(outcome.message) } : outcome);
       });
@@ -186,9 +186,8 @@ const refuse = ({ done }: Batch, { code, message }: Refusal): void =>
   done({ kind: 'refused', code, message, written: 'no' });
 
 /**
- * The refusal for a batch whose transaction the coordinator has not confirmed. The code is
- * NOT_ENOUGH_REPLICAS, as in Kafka: all producers repeat the batch after it, and none expects a
- * coordinator's errors here.
+ * Builds the error for a batch whose transaction the coordinator has not confirmed. As in Kafka, it
+ * is NOT_ENOUGH_REPLICAS: producers retry that, but do not expect coordinator errors from Produce.
  */
 const unconfirmed = (reason: string): Refusal => ({
   code: 'NOT_ENOUGH_REPLICAS',

@@ -187,8 +187,8 @@ export class Transactions {
       try {
         await this.addOrVerify({ ...transaction, ...request.producer, at: guard.at });
       } catch (error) {
-        // Retriable errors of the transaction's coordinator get another code, because the caller
-        // must not conclude that the coordinator of its group has moved.
+        // Replace retriable errors from the transaction coordinator, such as NOT_COORDINATOR. The
+        // client would take them to be about its group coordinator.
         const isRetriable = error instanceof ApiError && error.retriable;
         throw isRetriable ? new ApiError('COORDINATOR_NOT_AVAILABLE', error.message) : error;
       } finally {
@@ -201,12 +201,11 @@ export class Transactions {
   }
 
   /**
-   * Adds a partition to a transaction, or verifies that it was added, for services that have
-   * authorized the write. Resolves when the partition is durably part of the producer's open
-   * transaction (KIP-890). Rejects with PRODUCER_FENCED, INVALID_PRODUCER_EPOCH,
-   * INVALID_PRODUCER_ID_MAPPING, TRANSACTION_ABORTABLE, INVALID_REQUEST, or a code that is
-   * retriable. The partitions of one produce request share a call, and so one record of the
-   * coordinator.
+   * Adds a partition to the producer's open transaction, or verifies that it is in it (KIP-890).
+   * The caller must have checked ACLs. Calls for the partitions of one produce request are combined
+   * into one request to the coordinator. Resolves once the partition is durably in the transaction.
+   * Rejects with a retriable error, PRODUCER_FENCED, INVALID_PRODUCER_EPOCH,
+   * INVALID_PRODUCER_ID_MAPPING, TRANSACTION_ABORTABLE or INVALID_REQUEST.
    */
   addOrVerify({
     transactionalId,
@@ -251,10 +250,7 @@ export class Transactions {
     return this.#call('endTransaction', { ...request, spareProducerId }, reach);
   }
 
-  /**
-   * Takes an unused producer id. Any failure becomes a retriable error: whatever the controller
-   * says, the producer should try again.
-   */
+  /** Allocates an unused producer id. Any failure is turned into an error that the producer retries. */
   async #newProducerId(): Promise<number> {
     try {
       return (await this.#deps.producerIds.take()).id;

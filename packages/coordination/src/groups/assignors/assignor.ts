@@ -17,5 +17,5 @@ export interface AssignorInput {
   readonly topics: ReadonlyMap<string, CatalogTopic>;
 }
 
-/** Gives each partition to one member that reads its topic. Members without partitions are missing. */
+/** Assigns each partition to one subscriber. The result is keyed by member id, and omits members that get none. */
 export type Assignor = (input: AssignorInput) => ReadonlyMap<string, Partitions>;

@@ -20,7 +20,10 @@ export function levelOut(shares: readonly Share[]): void {
     poorestFirst.sort((a, b) => a.count - b.count);
     const most = poorestFirst.at(-1)?.count ?? 0;
     isLevel = true;
-    /** By subscription, the partition count of a member that found no donor. Members with as many need not search. */
+    /**
+     * Remembers, by subscription, the partition count of a member that could not get another
+     * partition. Members with the same subscription and at least that count would fail too.
+     */
     const hopeless = new Map<string, number>();
     for (const share of poorestFirst) {
       if (share.count + 2 > most) break;

@@ -1,7 +1,7 @@
 /**
- * During an upgrade of a stream application, assigns partitions only to the instances with the
- * newest topology. Older instances would consume records without running the added processors. They
- * stay in the group, and take over if the newer ones leave. Other kinds of groups are not affected.
+ * During a rolling upgrade of a stream application, assigns partitions only to the instances with
+ * the newest topology, so that no record bypasses newly added processors. Older instances stay in
+ * the group, and take over if the newer ones leave. Other groups are not affected.
  */
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { AssignorInput } from './assignor.ts';

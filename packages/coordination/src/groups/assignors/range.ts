@@ -1,7 +1,7 @@
 /**
- * `range`: the members share each topic in ranges of partitions, in the order of their ids. If all
- * members read the same topics, and these have equally many partitions, a member gets the same
- * partitions of each: records with the same key in several topics meet in one member.
+ * The `range` assignor gives each member a consecutive range of each topic's partitions. If all
+ * members read the same topics with equal partition counts, the member that gets `orders-3` also
+ * gets `payments-3`, so it can join their records by key.
  */
 import type { Partitions } from '../partitions.ts';
 import type { AssignorInput } from './assignor.ts';

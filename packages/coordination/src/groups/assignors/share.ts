@@ -34,7 +34,7 @@ export class Share {
     return rack !== undefined && topics.get(topicId)?.racks(partition).includes(rack) === true;
   }
 
-  /** Takes partitions from this member until `quota` are left, first those without a replica in its rack. */
+  /** Removes and returns the member's partitions beyond `quota`. It prefers to keep those replicated in its rack. */
   giveUpTo(quota: number, topics: ReadonlyMap<string, CatalogTopic>): Place[] {
     if (this.count <= quota) return [];
     const places = [...this.partitions].flatMap(([topicId, numbers]) =>
