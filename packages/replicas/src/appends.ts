@@ -57,9 +57,9 @@ import { RepeatChecks } from './repeat-checks.ts';
 import { checkContinuable, checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
 
 /**
- * The minimum timeout of an append without `acks=all`; clients usually wait this long. A request's
- * own timeout is meant for the wait for other replicas. If a slow local sync made the request time
- * out, a producer without sequence numbers would write the batch twice.
+ * The minimum timeout for appends with acks=1 or acks=0, whatever the request says. They wait only
+ * for the local fsync. If a slow fsync made them time out, a non-idempotent producer would retry
+ * and write the batch twice. Clients usually wait about this long for a response.
  */
 const OWN_TIMEOUT_MIN_MS = 30_000;
 /**
@@ -100,7 +100,6 @@ interface CheckedAppend extends CheckedBatch {
 }
 
 interface Wait extends Pick<AppendOptions, 'acks'> {
-  /** The time of the append. */
   readonly wallMs: number;
   readonly deadlineMs: number;
   readonly done: Done;
@@ -234,9 +233,9 @@ export class Appends {
   }
 
   /**
-   * Acknowledges a transaction marker without writing it, if the producer has no open transaction
-   * here. A frozen (read-only) topic needs this: producers abort when their writes are refused, but
-   * its log must not grow. Throws if another replica might have records of the transaction.
+   * Acknowledges a transaction marker without writing it. That is done if the topic is frozen
+   * (read-only) and the transaction has no records here, so that the producer can still abort.
+   * Throws a retriable error if another replica might have records of the transaction.
    */
   #omitMarker(partition: Partition, deadlineMs: number, done: Done): void {
     const { lease } = this.#deps;
@@ -245,8 +244,8 @@ export class Appends {
       void lease.untilCertain();
       throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(partition.name));
     }
-    // Answer only once the whole log is committed: an earlier marker of this transaction may not
-    // be.
+    // This may be a retry of a marker that is in the log, but not replicated yet. So answer only
+    // when the high watermark has reached the current log end.
     const place = { baseOffset: partition.log.logEndOffset, leaderEpoch: role.replica.leaderEpoch };
     const waiting = { ...place, logAppendTimeMs: -1, repeatedTimestampMs: undefined, done };
     role.waitingForAll.add(place.baseOffset, deadlineMs, waiting);
@@ -309,8 +308,8 @@ export class Appends {
       );
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
-      // The batch has passed the topic's size limit, but re-encoding may have enlarged it since.
-      // Allow the new size, up to the largest batch that brokers of older releases accept.
+      // The batch was within the topic's size limit, but the broker may have re-encoded it into a
+      // larger one. Allow that size, up to the largest batch that older brokers accept.
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
@@ -377,9 +376,9 @@ export class Appends {
   }
 
   /**
-   * Whether acks=all appends are allowed although the controller has not renewed this broker's
-   * lease. They are while followers confirm this leader, or in the grace period of an overloaded
-   * broker. Never with unclean elections, by which another replica could become leader unnoticed.
+   * Whether acks=all appends may go on although contact with the controller is lost. They may if
+   * the followers still confirm this broker as leader, or for a grace period if CPU overload delays
+   * its heartbeats. Always false with unclean elections, which could replace this leader unnoticed.
    */
   #hasExtendedLease(partition: Partition | undefined): boolean {
     const { lease, extendedLeases, image, settingsOf } = this.#deps;
@@ -479,9 +478,10 @@ export class Appends {
     const { replica } = roleOf(partition);
     let refusal = log.producers.check(header) === undefined ? preAppendCheck() : undefined;
     if (refusal === undefined) return;
-    // After a non-retriable error, the producer resends the batch's valid records under new
-    // sequence numbers. If another replica has an earlier attempt of the batch and becomes leader,
-    // they are duplicated (invariant I2). So return a retriable error while that is possible.
+    // After a final error, the producer resends the batch's valid records as a new batch. But
+    // another replica may hold an earlier attempt that the previous leader accepted. If that
+    // replica is elected, the records exist twice. So keep the error retriable until that is ruled
+    // out.
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (refusal.retriable)
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
@@ -523,10 +523,7 @@ export class Appends {
     throw new ApiError('NOT_ENOUGH_REPLICAS', message);
   }
 
-  /**
-   * Converts an error from before the append into a refusal. Returns undefined for an internal
-   * error, which is not meant for callers.
-   */
+  /** Converts an expected error into the response for a batch that was not written. Undefined for other errors. */
   #refusalFor(
     error: unknown,
     at: PartitionAddress,

@@ -1,9 +1,8 @@
 /**
- * Checks batches that are compressed or have a `RecordCheck` before they are appended, in later
- * turns of the event loop. The first batches of a new log also wait here until its files are
- * created. Later batches of the same partition must not overtake them, or a producer's sequence
- * numbers would have gaps. So a partition with pending checks has a lane, and all its batches go
- * through it:
+ * Queues produced batches that cannot be appended at once: they must first be decompressed or
+ * validated, or their log's files must be created. Later batches of the same partition must not
+ * overtake them, or a producer's sequence numbers would have gaps. So while a partition has such a
+ * queue (a "lane"), all its batches go through it:
  *
  *     put ──> lane of the partition: [checking] [ready] [checking] … ──> from the front, when ready
  *                      ├─> create the files of the log, if there are none yet
@@ -44,9 +43,7 @@ export interface CheckedBatch {
   /** When the batch's produce request times out, in ms of the monotonic clock. */
   readonly deadlineMs: number;
   readonly options: Pick<AppendOptions, 'check'>;
-  /**
-   * The result of `options.check`. `DecompressionLanes` sets it when it has checked the records.
-   */
+  /** Set once `options.check` has inspected the records. It is called just before the append, and may refuse it. */
   readonly preAppendCheck?: PreAppendCheck | undefined;
 }
 
@@ -91,7 +88,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     return this.#lanes.size > 0 && this.#lanes.has(partition);
   }
 
-  /** Calls `ready` for the batch later, in the order of the `put` calls of this partition. */
+  /** Queues a batch for validation. The `ready` callback later gets each partition's batches in their queued order. */
   put(partition: Partition, batch: Batch): void {
     const mustMakeFiles = !partition.log.acceptsNow(batch.bytes.length);
     const state = needsWork(batch.header, batch.options) || mustMakeFiles ? 'checking' : 'ready';
@@ -102,12 +99,12 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     if (state === 'checking') void this.#check(entry, mustMakeFiles);
   }
 
-  /** Removes batches whose deadline has passed, in order. Batches behind them may then be ready. */
+  /** Removes the queued batches whose produce requests have timed out, and calls `gone` for each. */
   expire(nowMs: number, gone: (partition: Partition, batch: Batch) => void): void {
     this.#remove(({ batch }) => batch.deadlineMs <= nowMs, gone);
   }
 
-  /** Removes all batches. */
+  /** Removes all queued batches without appending them, and calls `gone` for each. */
   drain(gone: (partition: Partition, batch: Batch) => void): void {
     this.#remove(() => true, gone);
   }

@@ -51,7 +51,7 @@ export class ExtendedLeases {
     return epochsRoute(this.#deps, (partition) => this.#isExtensible(partition));
   }
 
-  /** Must be called regularly. Nothing is sent while the controller renews the lease in time. */
+  /** If the controller's lease is running out, asks followers to confirm this broker as leader. Call it regularly. */
   review(): void {
     const { lease, timers } = this.#deps;
     const leftMs = lease.leftMs() ?? Infinity;
@@ -99,7 +99,7 @@ export class ExtendedLeases {
     return (await Promise.all(calls)).every((confirmed) => confirmed.has(replica));
   }
 
-  /** Whether no follower has recently confirmed this broker as its leader. False if no follower is electable. */
+  /** Whether this broker has followers that could replace it, and none has recently confirmed it as their leader. */
   #isUnconfirmed(): boolean {
     const oldestMs = this.#deps.clock.monotonicMs() - this.#timeoutMs();
     let isReplaceable = false;
@@ -127,7 +127,7 @@ export class ExtendedLeases {
     }
   }
 
-  /** Returns the partition's leader state, if its followers may confirm this leader in the controller's place. */
+  /** Returns the leader's state if the partition qualifies for staying in service without a reachable controller. */
   #leadership(partition: Partition): LeaderReplica | undefined {
     const replica = partition.leader?.replica;
     if (replica === undefined || this.#deps.lease.leftMs() === undefined) return undefined;

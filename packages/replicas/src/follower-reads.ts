@@ -1,13 +1,15 @@
 /**
- * Reads in the client's zone (KIP-392): when a follower may serve them, and to which follower a leader sends a client.
+ * Fetching from followers (KIP-392): decides when a follower may serve clients in its rack, and to
+ * which follower a leader redirects a client.
  *
  *     follower ──"I serve from this offset on"──> leader ──"read from that follower"──> client
  *
- * A follower answers only with records. In every other case it sends the client back, so only a leader says that an
- * offset is out of range, or that a log diverges. Kafka's clients obey each redirect, and would go back and forth for
- * ever if the follower kept refusing. So a leader redirects only on the follower's own, recent word.
+ * If a follower cannot serve a fetch, it sends the client back to the leader. So only a leader
+ * reports an offset out of range, or a diverging log. Kafka's clients obey every redirect, and
+ * could bounce between the two forever. To prevent that, a leader redirects a client only to a
+ * follower that has recently reported that it can serve the offset.
  *
- * A follower that has just lost its leader or its lease lets Kafka's clients wait instead: see `keepsClient`.
+ * During a leader failover, a follower lets fetches wait instead: see `keepsClient`.
  */
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId, Offset } from '@relevo/base/ids';
@@ -36,10 +38,10 @@ const REVIEW_INTERVAL_MS = 500;
  */
 const STORE_PAUSE_MS = 10_000;
 /**
- * For how many network round trips a follower keeps serving fetches after losing its leader: more
- * than a failover takes. If it redirected Kafka clients to the unreachable leader instead, they
- * would hang there for up to a minute. Its data stays current meanwhile, because no records can be
- * committed without it as long as it is in the ISR.
+ * After losing contact with its leader, a follower keeps serving fetches for this many network
+ * round trips, which outlasts a failover. Kafka clients that were sent to a dead leader would hang
+ * for up to a minute. The follower misses no committed records meanwhile, as long as it is in the
+ * ISR.
  */
 const FAILOVER_ROUND_TRIPS = 42;
 /** The time allowed for electing a new controller, when estimating how long a leader failover can take. */
@@ -65,10 +67,7 @@ interface FollowerReadsDeps extends DistanceDeps, LocalHealthDeps {
 }
 
 class FollowerState {
-  /**
-   * The first offset that this follower serves, as last reported to the leader together with
-   * `logStartOffset`.
-   */
+  /** The lowest offset that clients may fetch from this follower, as last reported to the leader. */
   readableFrom: Offset | undefined;
   logStartOffset = -1;
   /** The high watermark when the waiting fetches were last notified. */
@@ -78,7 +77,7 @@ class FollowerState {
   inTouchMs = -Infinity;
   /** Whether the follower could serve clients and was connected to its leader, when last checked. */
   isInTouch = false;
-  /** These are the sizes of the batches above the high watermark. */
+  /** The byte sizes of the batches above the high watermark. Once committed, they count for waiting fetches. */
   readonly uncommitted = new ProducePurgatory<number>();
 }
 
@@ -120,7 +119,7 @@ export class FollowerReads implements BackgroundWork {
 
   // ---------------------------------------------------------------------------------- as leader
 
-  /** Returns the follower that is to serve a valid read, or undefined if this broker serves it. */
+  /** Picks an in-sync follower in the client's rack to redirect a fetch to. Undefined if the leader serves it. */
   select(
     partition: Partition,
     { zone, offset, lastEpoch = -1 }: ReadOptions,
@@ -130,9 +129,9 @@ export class FollowerReads implements BackgroundWork {
     const { brokers } = image();
     if (!zone || !leader || offset > highWatermark || brokers.get(localId)?.rack === zone.rack)
       return undefined;
-    // Do not redirect a client to a follower if the client's `lastEpoch` is newer than the epoch of
-    // the record before its fetch offset. A follower knows only the epochs that have records, so it
-    // could wrongly conclude that the client has diverged from the log.
+    // Serve the fetch here if the client's last fetched epoch is newer than the epoch of the record
+    // before its offset. That may be a leader epoch without records. Followers do not know such
+    // epochs, and could wrongly conclude that the client has diverged from the log.
     if (offset > localLogStartOffset && lastEpoch > partition.epochAt(offset - 1)) return undefined;
     return leader.replica.isr.find((id) => {
       const broker = brokers.get(id);
@@ -173,10 +172,11 @@ export class FollowerReads implements BackgroundWork {
   }
 
   /**
-   * Whether a client that this follower cannot serve should wait here instead of being redirected.
-   * That is so if the follower has just lost contact with the leader or the controller. The leader
-   * may then be dead, and a redirected client would hang until its timeout, a minute in librdkafka.
-   * The wait is limited to the duration of a failover, since this follower may be the one cut off.
+   * Whether a fetch that this follower cannot serve should wait here instead of going to the
+   * leader. It should if the follower has just lost contact with the leader or the controller: the
+   * leader may be dead, and librdkafka would hang there for a minute. After the time that a
+   * failover takes, the client is redirected anyway, because this follower may be the broker that
+   * is cut off.
    */
   keepsClient(partition: Partition, options: ReadOptions): boolean {
     const { clock, lease, sessionTimeoutMs } = this.#deps;
@@ -212,9 +212,8 @@ export class FollowerReads implements BackgroundWork {
     const state = this.#stateOf(role);
     state.readableFrom = this.readableFrom(partition);
     state.logStartOffset = partition.logStartOffset;
-    // A tiered log has two start offsets: on disk, and in the object store. Report the lower one to
-    // the leader, so that DeleteRecords completes only when this follower serves the deleted
-    // records from neither place.
+    // A tiered log has one start offset on disk and one in the object store. Report the lower one,
+    // so that the leader completes DeleteRecords only when this follower has advanced both.
     const logStartOffset = Math.min(savedStart, state.logStartOffset);
     return { logStartOffset, readableFrom: state.readableFrom };
   }
@@ -229,8 +228,8 @@ export class FollowerReads implements BackgroundWork {
   }
 
   /**
-   * Schedules a check of what a changed follower may serve. It runs at the end of the event-loop
-   * turn, when the leader's whole message is applied.
+   * Call it when a follower's state has changed. At the end of the event-loop turn, it recomputes
+   * which offsets clients may fetch from the follower, and notifies the leader and waiting fetches.
    */
   changed(partition: Partition): void {
     partition.wake();
@@ -260,9 +259,8 @@ export class FollowerReads implements BackgroundWork {
     state.highWatermark = highWatermark;
     let bytes = 0;
     state.uncommitted.reach(highWatermark, (size) => (bytes += size));
-    // Notify the waiting fetches. `followerChanged` makes them all check again. That is needed if
-    // this follower may no longer serve them, or if the size of the newly committed batches is
-    // unknown (`bytes` is 0).
+    // Normally, just tell the waiting fetches how many more bytes are committed. Make them all read
+    // again if that number is unknown (0), or if this follower may no longer serve clients.
     if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);
     else if (hasMoved) watchers.followerCommitted(partition, bytes);
   }

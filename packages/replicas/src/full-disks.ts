@@ -7,7 +7,7 @@ import type { Partition } from './partition.ts';
 
 export interface FullDisksDeps {
   readonly localId: BrokerId;
-  /** How full this broker's disk is, or what a follower has last reported. */
+  /** Returns whether a broker's disk is full. For other brokers, that is their last report to this leader. */
   readonly fullnessOf: (broker: BrokerId) => Fullness | undefined;
 }
 
@@ -23,8 +23,8 @@ export function reviewDisks(
 ): boolean {
   const { replica, shortage } = role;
   role.shortage = undefined;
-  // `hasFullDisk` is set only once an append has failed. A leader that resigned before that would
-  // still keep up as a follower, and so be elected and resign over and over.
+  // The leader's disk counts as full only once an append has failed. If it resigned earlier, it
+  // could stay in the ISR as a follower, be elected again, and resign over and over.
   if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
   const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
   role.hasFullDisk &&= full.includes(localId);
@@ -38,7 +38,7 @@ export function reviewDisks(
     sinceMs: shortage?.sinceMs ?? nowMs,
     message: `${name} cannot be written, because the disk is full on broker ${full.join(', ')}: ${HOW_TO_FREE_SPACE}`,
   };
-  // Resign only if enough in-sync replicas have room. Otherwise full brokers would pass the
-  // leadership around, and each change interrupts groups and queues.
+  // Resign only if enough in-sync replicas have free disk space to accept writes. Otherwise a new
+  // leader would not help, and each leader change interrupts consumers.
   return role.hasFullDisk && haveRoom;
 }

@@ -75,8 +75,8 @@ export class GroupCommit {
       return;
     }
     const { isNew } = log;
-    // Whether to record this fsync's duration as client latency. Producers do not wait for a
-    // lagging follower, and a leader's fsync is already included in the measured produce latency.
+    // Only an up-to-date follower records its fsync time as latency that producers experience. They
+    // do not wait for a lagging follower, and a leader measures the whole append instead.
     const isWaitedFor = partition.follower?.replica.hasCommitted === true;
     const startedMs = this.#deps.clock.monotonicMs();
     this.#startedMs = startedMs;

@@ -41,8 +41,8 @@ function describe({ log }: Partition, entry: ProducerEntry, clock: Clock): Known
   };
   const batch = batches.at(-1);
   const isBatchLast = batch !== undefined && batch.lastOffset > (marker?.offset ?? -1);
-  // The fallback for `lastTimestampMs`. It is used if the producer's last write was a transaction
-  // marker, or if its batches are not tracked because they have no sequence numbers.
+  // The time to report as the producer's last write if that write has no entry in `batches`: it was
+  // a transaction marker, or a batch without sequence numbers.
   const otherMs = transaction?.startedMs ?? marker?.timestamp ?? NO_TIMESTAMP;
   return {
     producerId,

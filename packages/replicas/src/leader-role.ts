@@ -66,7 +66,7 @@ export class LeaderRole {
   appendedBytes = 0;
   /** When this leader last asked to resign, as long as that request may still take effect. */
   resignedMs?: number | undefined;
-  /** Since when acks=all appends have been waiting while this broker's lease (its right to lead) was expired. */
+  /** When acks=all appends were first seen waiting after contact with the controller was lost. They fail soon after. */
   leaselessSinceMs: number | undefined;
   readonly #partition: Owner;
   /** Sizes of appended batches that are not committed yet. */
@@ -114,15 +114,16 @@ export class LeaderRole {
   }
 
   /**
-   * Acknowledges the waiting appends whose offsets are already committed or, for acks=1 and 0,
-   * synced locally. That happens for duplicates of earlier batches.
+   * Acknowledges the waiting appends whose `acks` is already satisfied. Call it after adding one
+   * that wrote nothing, such as a duplicate, because no later fsync or replication may come to
+   * complete it.
    */
   answerReached(): void {
     this.waitingForAll.reach(this.replica.highWatermark, this.#acknowledge);
     this.waitingForOwn.reach(this.replica.syncedEndOffset, this.#acknowledge);
   }
 
-  /** The log is durable up to `end`. Returns true if the high watermark advanced. */
+  /** Call it when the leader's log is fsynced up to offset `end`. Returns whether the high watermark advanced. */
   synced(end: Offset): boolean {
     const moved = this.replica.synced(end);
     this.waitingForOwn.reach(end, this.#acknowledge);

@@ -1,7 +1,7 @@
 /**
- * What this broker may answer for the partitions that it leads, depending on when a controller last
- * confirmed it (invariant P7: a leader answers only while it holds a lease). Time counts in session
- * timeouts, from when the last acknowledged heartbeat was sent:
+ * A broker's lease is its permission to act as partition leader. Each heartbeat that the controller
+ * answers renews it (invariant P7). What the broker may serve depends on how long ago it sent the
+ * last such heartbeat, measured in session timeouts:
  *
  *     up to 1/3 session   everything, including where its logs end: it cannot be fenced yet
  *     up to 1 session     reads of committed records, and writes
@@ -9,8 +9,8 @@
  *     without limit       the same, in the partitions whose followers confirm it (`extended-leases.ts`)
  *     otherwise           nothing, because another broker may lead already
  *
- * The third row applies only while this process often gets no CPU, so that its heartbeats are late.
- * Those two operations are safe even if another broker leads.
+ * The third row applies only while a lack of CPU time delays this process's heartbeats. Reads of
+ * committed records and writes with acks=all are safe even if another broker leads.
  *
  * A controller fences a silent broker at the earliest a third of a session after the stream of its
  * heartbeats broke.
@@ -40,7 +40,7 @@ export interface Lease {
    * there is no lease to extend: the controller has fenced this broker, or has not confirmed it yet.
    */
   leftMs(): number | undefined;
-  /** Asks the controller to confirm the lease. Resolves when `isCertain`, or after a timeout. */
+  /** Waits until the controller has just confirmed that this broker is not fenced, or until a timeout. */
   untilCertain(): Promise<void>;
   /** Why the lease is not valid, and what to do. */
   whyInvalid(): string;

@@ -44,10 +44,7 @@ export interface LoadReporterDeps {
   readonly directory: LogDirectory;
   readonly image: () => ClusterImage;
   readonly localId: BrokerId;
-  /**
-   * This broker's epoch; undefined while it is not registered, or is opening the logs of its last
-   * run.
-   */
+  /** This broker's epoch. Undefined until the broker has registered and has opened its existing logs. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   readonly replicas: Pick<PartitionTable, 'values' | 'takeChanged'>;
   readonly copies: () => readonly CopyProgress[];
@@ -183,7 +180,7 @@ export class LoadReporter {
   }
 }
 
-/** Notes the new size of a log. True if the controller should hear of it. */
+/** Updates a log's size and write rate. Returns whether they have changed enough to report to the controller. */
 function measure(known: Measured, bytes: number, elapsedMs: number): boolean {
   const grown = bytes - known.bytes;
   known.bytes = bytes;

@@ -48,8 +48,8 @@ const FLUSH_AFTER_QUIET_TIMES = 3;
 /** How often free disk space is checked when nothing is appended. */
 export const SPACE_CHECK_MS = 5_000;
 /**
- * A failed replica is copied again at once. If it fails again, the next copy waits, with a delay
- * that doubles each time, so that a broken disk does not cause endless copying.
+ * A replica whose log has failed is rebuilt from the leader. This is the pause before it may be
+ * rebuilt again. The pause doubles each time, so that a broken disk does not cause endless copying.
  */
 const REBUILD_PAUSE_MIN_MS = 10_000;
 const REBUILD_PAUSE_MAX_MS = 3_600_000;
@@ -236,9 +236,9 @@ export class Maintenance implements BackgroundWork {
   }
 
   /**
-   * A log that was idle checks its files before it is used again. If such checks are stuck on a
-   * hanging disk, this gives up the leadership of their partitions. The usual fsync timeout would
-   * not notice them, because they only read.
+   * Resigns the leadership of partitions whose disk reads hang. Before a long-idle log is used
+   * again, its files are read to verify them. That involves no fsync, so the timeout for hanging
+   * fsyncs would not detect a stuck disk there.
    */
   #reviewChecks(nowMs: number): void {
     const { table, image } = this.#deps;
@@ -285,9 +285,8 @@ export class Maintenance implements BackgroundWork {
     const known = storedPartition(image(), partition.topicId, partition.number);
     if (known?.leader !== localId) return;
     logger.warn(`${why}: resigning leadership`, { partition: partition.name });
-    // Note the resignation, so that this leader stops answering queries for the latest offset. A
-    // successor may soon commit further records, and invariant P7 allows a leader to report its log
-    // end only while no other leader can have been elected.
+    // Setting `resignedMs` stops this leader from answering queries for the latest offset. Its
+    // answer could be stale, because a successor may be elected and commit records at any moment.
     if (partition.leader !== undefined)
       partition.leader.resignedMs = this.#deps.clock.monotonicMs();
     proposals.resign(partition);

@@ -1,7 +1,4 @@
-/**
- * The interface of a broker's partitions. Client services and coordinators append, read and watch
- * only through it. Nothing below it knows a client protocol.
- */
+/** The protocol-independent interface through which the rest of the broker writes, reads and watches partitions. */
 import type { Loading } from '@relevo/archive/loading';
 import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
@@ -40,7 +37,7 @@ export interface HeldPartition {
   readonly traffic: { fetched(batches: Uint8Array): void };
 }
 
-/** A partition that this broker leads, as of the call. */
+/** A snapshot of the state of a partition that this broker leads. */
 export interface LedPartition {
   readonly held: HeldPartition;
   readonly leaderEpoch: LeaderEpoch;
@@ -111,16 +108,16 @@ export interface AppendOptions {
   readonly acks: Acks;
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
-  /** How long to wait for what `acks` asks for, in ms from now. */
+  /** How long the append may wait for replication before it fails with REQUEST_TIMED_OUT. */
   readonly timeoutMs: number;
   /**
    * The offset that the batch must get. If the log ends elsewhere, an earlier batch was refused or
    * somebody else has written, and this one is refused too. Default: any offset.
    */
   readonly baseOffset?: Offset;
-  /** Selects the rules for the batch's sequence numbers; see `decideBatch`. Default: `sdk`. */
+  /** The kind of client, as sequence numbers are checked differently for Kafka's clients. Default: Relevo's SDK. */
   readonly producerKind?: ProducerKind | undefined;
-  /** The size limit of the batch, within `sizeLimits`. Default: `max.message.bytes` of the topic. */
+  /** A size limit for this batch, to use instead of the topic's `max.message.bytes`. */
   readonly maxBytes?: number | undefined;
   /**
    * The token from `PartitionIo.verify`, which proves that the transaction has not ended since its
@@ -137,8 +134,8 @@ export type RecordSource = Pick<
 >;
 
 /**
- * Inspects the records of a well-formed batch before it is appended, and may return a last check
- * that can refuse the batch. Each call of `open` reads from the batch's first record.
+ * Validates a batch's records, for example against a schema. Each call of `open` iterates over them
+ * from the start. It may resolve to a function that gives the verdict just before the append.
  */
 export type RecordCheck = (open: () => RecordSource) => Promise<PreAppendCheck | undefined>;
 
@@ -171,15 +168,12 @@ export type Verification = 'ongoing' | VerificationGuard | ReadRefusal;
 /** Ends the transaction of a producer in one partition. */
 export interface TransactionMarker {
   readonly producerId: number;
-  /**
-   * With `transaction.version` 2 this is the bumped epoch: it is above that of the transaction's
-   * batches.
-   */
+  /** The producer's epoch. With `transaction.version` 2, it is higher than that of the transaction's batches. */
   readonly producerEpoch: number;
   readonly result: 'commit' | 'abort';
-  /** The leader epoch of the coordinator's partition; -1: an operator aborts the transaction. */
+  /** The epoch of the transaction coordinator, or -1 if an operator is aborting the transaction by hand. */
   readonly coordinatorEpoch: number;
-  /** `transaction.version` of the transaction: 0, 1 or 2. */
+  /** The version of Kafka's transaction protocol (`transaction.version`) that the transaction uses: 0, 1 or 2. */
   readonly transactionVersion: number;
 }
 
@@ -252,11 +246,11 @@ export interface ReadOptions {
    * for read_committed. Default: committed.
    */
   readonly upTo?: ReadEnd | 'logEnd';
-  /** Leaves out batches that compaction has emptied; see `empty-batches.ts`. Default: none. */
+  /** Omits batches whose records were all removed by compaction. By default, such batches are returned. */
   readonly skipsEmpty?: SkippedEmpty | undefined;
   /**
-   * Returns the memory for the batches; it may be called more than once. If it refuses, the read
-   * returns the partition's offsets without batches. Default: new memory.
+   * Allocates the buffer to read into, and may be called more than once. If it returns undefined,
+   * the result has the high watermark and other offsets, but no batches. Default: a new buffer.
    */
   readonly allocate?: TryAllocate;
   /** If false, a read that needs the object store returns at once, with `loading`. Default: true. */
@@ -331,7 +325,7 @@ export interface OffsetQuery extends LogQuery {
     | 'latestTiered'
     | 'earliestPending'
     | number;
-  /** `stable`: the log ends at the last stable offset, for read_committed. Default: committed. */
+  /** Whether the lookup ends at the last stable offset (`stable`) or, by default, at the high watermark. */
   readonly upTo?: ReadEnd;
 }
 
@@ -341,7 +335,7 @@ export interface FoundOffset extends Found {
    * time or a later one.
    */
   readonly offset: number;
-  /** The record's timestamp; -1 for `earliest` and `latest`. */
+  /** The timestamp of the record found, or -1 if the lookup was not by timestamp. */
   readonly timestampMs: number;
   /**
    * The leader epoch of the record at `offset`, or of the last one before it; -1 if there is none.
@@ -358,8 +352,8 @@ export interface EpochQuery extends LogQuery {
 
 export interface FoundEpochEnd extends Found {
   /**
-   * The log's highest leader epoch that is not above the requested epoch. -1 if the requested epoch
-   * is older than all in the log, or has not begun yet.
+   * The newest leader epoch in the log that is at most the requested one. It is -1 if there is
+   * none, or if the requested epoch is newer than the current one.
    */
   readonly epoch: number;
   /** The offset after the epoch's last record; -1 if no epoch was found. */
@@ -428,7 +422,7 @@ export interface PartitionWatcher {
    * advances.
    */
   readonly followerCommitted?: PartitionWatcher['committed'];
-  /** Called when fetches that wait on this follower must check again: it may have new data or stop serving. */
+  /** Called when fetches waiting at a follower must be retried: it may have new records, or no longer serve them. */
   followerChanged?(partition: HeldPartition): void;
 }
 
@@ -443,7 +437,7 @@ export interface MirroredLogs {
     run: Uint8Array,
     options: Pick<AppendOptions, 'leaderEpoch' | 'timeoutMs'>,
   ): Promise<AppendOutcome>;
-  /** Like `PartitionIo.deleteBefore`, with any `cleanup.policy`. */
+  /** Deletes the mirrored partition's records below `offset`, even if its topic is compacted. */
   deleteBefore(at: PartitionAddress, offset: number, timeoutMs: number): Promise<DeletionOutcome>;
 }
 
@@ -451,8 +445,9 @@ export interface PartitionIo {
   readonly mirrored: MirroredLogs;
 
   /**
-   * Whether the controller has recently confirmed this broker. If not, its partitions may have new
-   * leaders, and it may serve them only in the exceptional cases that `Lease` describes.
+   * Whether the controller has answered a heartbeat of this broker within the session timeout. If
+   * not, other brokers may have taken over its partitions; `lease.ts` lists what it may still
+   * serve.
    */
   hasLease(): boolean;
   /**
@@ -474,11 +469,11 @@ export interface PartitionIo {
    */
   knowsLatest(at: PartitionAddress): boolean;
 
-  /** Whether this leader's high watermark is up to date. The caller must check that no newer leader exists. */
+  /** Whether this leader's high watermark covers all acknowledged records, assuming that it is still the leader. */
   knowsCommitted(at: PartitionAddress): boolean;
   /** Stops all high watermarks from advancing, until the returned function is called or a timeout expires. */
   holdWatermarks(onTimeout: () => void): () => void;
-  /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */
+  /** Waits until the controller has just confirmed that this broker is not fenced, or until a timeout. */
   untilCertain(): Promise<void>;
 
   /** Returns the partition's current state, or undefined if this broker does not lead it. */
@@ -490,10 +485,7 @@ export interface PartitionIo {
    */
   followed(at: PartitionAddress): FollowedPartition | undefined;
 
-  /**
-   * Like `led`, but also for a hidden (deleted, but restorable) topic, whose open transactions must
-   * still end.
-   */
+  /** Returns the state of a partition led here, even of a soft-deleted topic, which still takes transaction markers. */
   ledForMarkers(at: PartitionAddress): LedPartition | undefined;
 
   /**
@@ -508,12 +500,12 @@ export interface PartitionIo {
   ): void;
 
   /**
-   * Call it before a transactional batch is appended (KIP-890). It may return a guard, a token that
-   * becomes void if the transaction ends. Then ask the coordinator whether the partition is in the
-   * transaction, and pass the guard to the append. Calls for the same producer share a guard. An
-   * old epoch is refused with INVALID_PRODUCER_EPOCH. With `transaction.version` 2, the marker of
-   * the producer's previous transaction does not void the guard, but the append is refused with
-   * CONCURRENT_TRANSACTIONS until that marker is in the log.
+   * Call it before appending a transactional batch (KIP-890). If the transaction is not open in
+   * this partition yet, it returns a guard: a token that becomes invalid when the transaction ends.
+   * The caller must then verify the transaction with its coordinator, and pass the guard to
+   * `append`. An old producer epoch is refused with INVALID_PRODUCER_EPOCH. With
+   * `transaction.version` 2, a late marker of the producer's previous transaction leaves the guard
+   * valid, but `append` fails with CONCURRENT_TRANSACTIONS until that marker is in the log.
    */
   verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification;
 
@@ -567,10 +559,7 @@ export interface PartitionIo {
    */
   damageReported(at: PartitionAddress, offset: number): void;
 
-  /**
-   * Passes the lowest committed offsets of the groups that this broker coordinates to the
-   * partitions that it leads.
-   */
+  /** Lets this broker's group coordinators report their lowest committed offsets, so retention keeps unread records. */
   reportMinCommittedOffsets(report: ReportFloorsRequest): ReportFloorsResponse;
 
   /** Notifies `watcher` about all partitions. Call the returned function to stop. */

@@ -66,9 +66,9 @@ export interface PartitionsStatus {
    * yet.
    */
   readonly pending: number;
-  /** Progress of opening the logs of the last run; undefined: all are open. */
+  /** How many of the existing logs have been opened since startup. Undefined once all are open. */
   readonly recovering: RecoveryProgress | undefined;
-  /** False until the image shows this broker with its current epoch. */
+  /** False until the cluster metadata shows that this broker has registered since it started. */
   readonly isRegistered: boolean;
   readonly links: readonly {
     readonly leader: BrokerId;
@@ -108,15 +108,12 @@ export class PartitionManager implements PartitionIo {
     return this.#parts.minOffsets.report(report);
   }
 
-  /**
-   * Starts the background work. Replicas lead or follow once the image shows this broker with its
-   * current epoch.
-   */
+  /** Starts the background work. Replicas lead or follow once the metadata shows this broker's new registration. */
   start(): void {
     this.#parts.start();
   }
 
-  /** Must be called after each change of the image, when `image()` returns the new one. */
+  /** Applies a change of the cluster metadata. The dependency `image()` must already return the new metadata. */
   applyImage(delta: MetadataDelta, image: ClusterImage): void {
     this.#parts.applyImage(delta, image);
   }
@@ -263,7 +260,7 @@ export class PartitionManager implements PartitionIo {
     );
   }
 
-  /** Progress of opening the logs of the last run; undefined: all are open. */
+  /** How many of the existing logs have been opened since startup. Undefined once all are open. */
   get recovering(): RecoveryProgress | undefined {
     return this.#parts.reconciler.recovering;
   }
@@ -285,10 +282,7 @@ export class PartitionManager implements PartitionIo {
     return this.#parts.maintenance.highWatermarks();
   }
 
-  /**
-   * The ends of the logs that are known to have lost nothing, to be recorded at shutdown. Call it
-   * after `close`.
-   */
+  /** Returns the end offsets to save at shutdown, for the logs known to have lost no records. Call `close` first. */
   cleanEnds(): readonly LogEnd[] {
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < MOVES_LEVEL) return [];
     return [...this.#parts.table.values()]

@@ -3,8 +3,8 @@
  *
  *     idle ──> leader <──> follower      as the image says, each change under a new leader epoch
  *
- * Whether it may lead, append or serve at all is decided by its `ReplicaState`, which gets every
- * event from here and whose effects are carried out here.
+ * `ReplicaState` decides whether the replica is healthy enough to lead, append or serve reads. This
+ * class reports events to it, and carries out its decisions.
  */
 import { assert, defined } from '@relevo/base/assert';
 import type { DistanceDeps } from '@relevo/base/distance';
@@ -85,7 +85,7 @@ export interface FollowerRole {
   readonly isNew: boolean;
 }
 
-/** Decides which periodic loops visit a replica; see `quiescence.ts`. */
+/** How idle a replica is. `resting` ones get only background jobs such as retention, and `quiet` ones get none. */
 type Activity = 'active' | 'resting' | 'quiet';
 
 const ZERO = 0 as Offset;
@@ -96,7 +96,7 @@ export class Partition
 {
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
-  /** When `Quiescence` first saw the replica without new work; undefined after each piece of work. */
+  /** When a periodic check first found the replica idle, in monotonic ms. Any activity resets it to undefined. */
   idleSinceMs: number | undefined;
   /** The high watermark in the last checkpoint of the data directory. */
   checkpointed: Offset | undefined;
@@ -161,7 +161,7 @@ export class Partition
     const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
     return all.filter(({ afterEpoch }) => afterEpoch > this.log.rewind.obeyedEpoch);
   }
-  /** The lowest offset to which a mirror's failover may truncate this log. Cleanup and uploads stay below it. */
+  /** The offset from which a cluster failover may truncate this mirrored log. Compaction and uploads stop there. */
   get rewindFloor(): number {
     if (this.dueRewinds.length > 0) return 0;
     return rewindFloorOf(this.#deps.image(), this.topicId, this.number);
@@ -223,7 +223,7 @@ export class Partition
     return this.#follower?.replica.hasAnswer === true;
   }
 
-  /** Call it on each event after which a periodic loop may have work for this replica. */
+  /** Marks the replica as active, so that periodic checks include it. Call it on any event, such as an append. */
   wake(): void {
     this.idleSinceMs = undefined;
     if (this.#log !== undefined || this.failure !== undefined) this.#setActivity('active');
@@ -265,8 +265,8 @@ export class Partition
   }
 
   /**
-   * Moves the high watermark into the bounds of the log. Call it after the log was opened, rewound
-   * or loaded from the object store, while the replica had no role.
+   * Clamps the high watermark to the log's offset range. Call it after the log was opened,
+   * truncated or loaded from the object store while the replica was neither leader nor follower.
    */
   logLoaded(): void {
     this.wake();
@@ -278,8 +278,9 @@ export class Partition
   }
 
   /**
-   * Checks against the current cluster metadata whether a replica that was barred from leading,
-   * because its log was truncated, may lead again. Returns true if the bar was lifted just now.
+   * A replica whose log was truncated by crash recovery may lack records, and must not lead. This
+   * checks whether the cluster metadata now allows it to lead again, and returns true if that has
+   * just changed.
    */
   reconciled(): boolean {
     const situation = this.state.mayLead ? undefined : this.situation();
@@ -355,9 +356,9 @@ export class Partition
     this.#leaveRole('NOT_LEADER_OR_FOLLOWER');
     const { log } = this;
     const committedMayBeLost = log.latestEpoch < uncleanEpoch;
-    // Truncating at the log end removes no records. It only drops a leader epoch in which this
-    // replica led but wrote nothing. That epoch must go, because the new leader may have records of
-    // an older epoch at its start offset.
+    // Truncating at the log end removes no records, only a leader epoch in which this replica led
+    // but wrote nothing. Say that epoch 5 began at offset 100: the new leader may have a record of
+    // epoch 4 at offset 100, which could not be appended after epoch 5.
     log.truncateTo(log.logEndOffset);
     const replica = new FollowerReplica({
       leaderEpoch,
@@ -381,9 +382,8 @@ export class Partition
   }
 
   /**
-   * Takes the replica offline, because its log has failed or could not be opened. Invariants L3 and
-   * L4 forbid appending after a failed write, and truncating damaged data. `advice` tells the
-   * operator what to do, if that does not follow from `reason`.
+   * Takes the replica offline, because its log has failed or could not be opened. `advice` replaces
+   * the default instructions for the operator in the logged error.
    */
   fail(
     reason: string,
@@ -442,9 +442,9 @@ export class Partition
   }
 
   /**
-   * A new leader compares its log with those of all ISR and ELR members, to be sure that it lacks
-   * no records. This tells the followers once that is done. Call it when a follower has subscribed,
-   * or the ISR or ELR has changed.
+   * A new leader must hear from the other electable replicas (ISR and ELR) to be sure that none has
+   * more records. This checks whether it now has, and if so tells the followers. Call it when a
+   * follower has subscribed, or the ISR or ELR has changed.
    */
   reviewPeers(): void {
     if (this.state.peersChanged()) this.#leader?.boundsMoved();

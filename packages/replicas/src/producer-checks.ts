@@ -38,10 +38,10 @@ export class ProducerChecks {
   }
 
   /**
-   * Classifies a batch by its producer's state, for example as new or as a duplicate, without
-   * appending it. Throws an ApiError if its producer id was never issued or is fenced, or if data
-   * that the decision needs is still loading from the object store. The broker's own batches, such
-   * as dead letters and markers, have no `kind`.
+   * Classifies a batch by its producer's state, for example as new or as a duplicate. Throws an
+   * ApiError if the producer id was never issued or is fenced, or if data must first be loaded from
+   * the object store. `kind` is the type of client; omit it for the broker's own batches, such as
+   * markers.
    */
   decide(partition: Partition, header: BatchHeader, kind?: ProducerKind): BatchDecision {
     if (kind !== undefined && kind !== 'relay') this.#checkNotFenced(partition, header, kind);
@@ -132,8 +132,9 @@ export class ProducerChecks {
     const image = this.#deps.image();
     const refusal = header.isTransactional ? undefined : restoreFence(image, header.producerId);
     if (refusal === undefined) return;
-    // Allow the id in formerly mirrored topics, where it may have been issued by the source
-    // cluster.
+    // The producer id seems to predate this cluster's restore from a backup. Accept it anyway if
+    // the topic was once mirrored from another cluster, because that cluster may have issued the
+    // id.
     const origin = image.topicsById.get(partition.topicId)?.history.origin;
     if (origin === 'mirror' || origin === 'restoredMirror') return;
     if (refusal.retriable && partition.leader !== undefined)

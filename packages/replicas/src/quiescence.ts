@@ -1,6 +1,6 @@
 /**
- * Takes replicas without work out of the periodic loops, and wakes them when background work comes
- * due. README.md says why that is safe.
+ * Excludes idle replicas from the broker's periodic jobs, and wakes them when a job such as
+ * retention has work for them. README.md says why no work is missed.
  *
  *     activity   after                                     visited by
  *     active     an append, a message, a change of the     all loops
@@ -19,7 +19,7 @@ import type { Partition } from './partition.ts';
 
 /** If the wall clock jumps this far, idle replicas recompute when their retention and other work is due. */
 const CLOCK_JUMP_MS = 1000;
-/** The most replicas that one review tries to quiesce, because each may close files. */
+/** The most idle replicas that one periodic check tries to suspend, because closing their files takes time. */
 const ATTEMPTS_PER_REVIEW = 2000;
 
 /** A periodic job, such as retention or compaction, that skips idle replicas until it has work for them. */
@@ -93,7 +93,7 @@ export class Quiescence {
     }
   }
 
-  /** Wakes idle replicas whose mirror phase has changed: retention, which mirroring pauses, may be due now. */
+  /** Wakes idle replicas whose topic's mirroring state has changed, because retention resumes when mirroring ends. */
   #mirrorsChanged(before: ClusterImage, image: ClusterImage): void {
     for (const [topicId, { phase }] of before.mirroredTopics) {
       if (image.mirroredTopics.get(topicId)?.phase === phase) continue;

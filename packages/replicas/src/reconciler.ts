@@ -19,11 +19,10 @@
  * A log that held records and whose directory is missing is not created again as an empty one. The
  * replica goes offline, as with a damaged log (`maintenance.ts`).
  *
- * Work is done in slices of some milliseconds, so that heartbeats are not delayed by thousands of
- * partitions. A partition that a client needs is handled at once. Nothing is done before the image
- * shows this broker with its current epoch: an older image may describe the broker before its
- * restart, whose leader epochs must not be used again (invariant P2: a leader epoch and an offset
- * always identify the same record).
+ * The work yields to the event loop every few milliseconds, so that heartbeats are not delayed. A
+ * partition that a client needs is handled at once. Nothing is done until the metadata shows this
+ * broker's current registration. Older metadata could make the broker lead again in a leader epoch
+ * from before its restart, and write different records at the same epoch and offset (invariant P2).
  */
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
@@ -93,7 +92,7 @@ interface Key {
   readonly partition: number;
 }
 
-/** Role changes since the last log line. */
+/** Counts the replicas whose role has changed, so that one log message can summarize many changes. */
 interface Tally {
   leading: number;
   following: number;
@@ -149,7 +148,7 @@ export class Reconciler {
     });
   }
 
-  /** Progress of opening the logs of the last run; undefined: all are open. */
+  /** How many of the existing logs have been opened since startup. Undefined once all are open. */
   get recovering(): RecoveryProgress | undefined {
     return this.#recoveries.progress;
   }
@@ -332,8 +331,8 @@ export class Reconciler {
       return;
     }
     const replica = partition ?? this.#host(topic, key.partition);
-    // `replica` is undefined while a deleted log of the same name is still being removed. `#host`
-    // queues the partition again after that.
+    // `replica` is undefined while an old log with the same name is still being deleted. The
+    // partition is reconciled again once that is done.
     if (replica === undefined || replica.failure !== undefined) return;
     replica.topicChanged(topic);
     replica.wake();

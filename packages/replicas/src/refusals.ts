@@ -8,9 +8,9 @@ import type { PartitionAddress, RecordError, Refusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
 /**
- * Returns why this broker cannot serve a request for the partition, or undefined if it leads the
- * partition under `askedEpoch` (-1: any epoch). A hidden topic (deleted, but still restorable)
- * accepts only transaction markers.
+ * Returns the error for a client's request, or undefined if this broker leads the partition in
+ * `askedEpoch` (-1: any epoch). Requests for a soft-deleted topic fail too, except for writes of
+ * transaction markers (`isMarker`).
  */
 export function refusalOf(
   image: ClusterImage,

@@ -1,5 +1,6 @@
 /**
- * Creates and connects the parts of this package, gives them each new image, and stops them.
+ * Creates, connects and stops this package's components, and passes them the cluster metadata
+ * ("image").
  *
  *     image ──> reconciler ──> partitions (log + leader or follower) <── appends, reads
  *                                  │    ↑

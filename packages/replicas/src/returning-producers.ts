@@ -1,8 +1,8 @@
 /**
- * Handles producers whose state has expired from a log, but that continue with their next sequence
- * number, as Kafka's clients do. The log cannot know whether an earlier batch is still in flight.
- * If that batch arrived after a later one was appended, it would be dropped as a duplicate
- * (invariant I1). So the first attempt is refused:
+ * Handles a producer that continues with its next sequence number after its state has expired from
+ * the partition, as Kafka's clients do. If sequence 7 arrives first, sequence 6 may still be in
+ * flight. Were 7 appended at once, 6 would later be dropped as a duplicate and lost (invariant I1).
+ * So the first attempt is refused:
  *
  *     unknown producer, sequence 7 ──> refused: try again        all later ones are refused too
  *       an earlier batch comes     ──> refused or appended       that one is the next
@@ -26,7 +26,7 @@ const FORGET_MS = 60_000;
  */
 const RETURNING_PRODUCERS_MAX = 10_000;
 
-/** The batch with the lowest sequence number that was refused to a producer, and that it must send next. */
+/** Of a producer's refused batches, the one with the lowest sequence number. The producer must resend it first. */
 interface Seen {
   readonly leaderEpoch: LeaderEpoch;
   readonly producerEpoch: number;

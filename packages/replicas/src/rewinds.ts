@@ -1,7 +1,8 @@
 /**
- * Applies rewinds: truncations of committed records that a mirror orders through the metadata, as
- * in a failover (invariant X4). Each replica truncates by itself, while it neither leads nor
- * follows. So replication keeps its rule that no follower is truncated below its high watermark.
+ * Truncates committed records of a mirrored topic when the cluster metadata orders that (a
+ * "rewind"), as in a failover between clusters (invariant X4). Each replica does so by itself,
+ * while it is neither leader nor follower, because replication never truncates below the high
+ * watermark.
  */
 import type { Offset } from '@relevo/base/ids';
 import { DiskError, RpcError, route } from '@relevo/base/ports';
@@ -54,8 +55,8 @@ export class Rewinds {
   async #rewind(partition: Partition): Promise<void> {
     const { clock, timers, logger } = this.#deps;
     const { log, name, dueRewinds } = partition;
-    // Skip a truncation if the log has records from a leader epoch that began after it was ordered.
-    // It must have been applied already, even if the file that records this was lost.
+    // Skip a truncation if the log has records from a later leader epoch than the one in which it
+    // was ordered. Those were written after the truncation, and repeating it would delete them.
     const open = dueRewinds.filter(({ afterEpoch }) => log.lastRecordEpoch <= afterEpoch);
     try {
       if (open.length > 0) {

@@ -2,10 +2,10 @@
  * Per-topic metrics. Traffic is counted in plain numbers, which are turned into metrics at a
  * scrape.
  *
- * At most `topicsMax` topics have series of their own: the first ones of the cluster by name, so
- * that all brokers choose the same, also after a restart. The others are counted together, as topic
- * "(other)". When a topic moves into or out of that group, its exported counts do not move with it,
- * so that no counter ever decreases.
+ * At most `metrics.topics.max` topics get their own metric label. They are the first in
+ * alphabetical order, so that all brokers choose the same. The rest share the label "(other)". If a
+ * topic's label changes, its past traffic is not moved to the new label, so that no counter ever
+ * decreases.
  */
 import type { Uuid } from '@relevo/base/ids';
 import type { Measured, Metrics } from '@relevo/base/ports';
@@ -122,7 +122,7 @@ export class TopicMetrics {
     return this.#deps.image().topicsByName.size > this.#topicsMax;
   }
 
-  /** The names of the topics with series of their own. */
+  /** Returns the names of the topics that get their own metric label. All others share the label "(other)". */
   #choose(): ReadonlySet<string> {
     if (this.#shown !== undefined) return this.#shown;
     const { storedTopics, topicsByName } = this.#deps.image();

@@ -17,14 +17,12 @@ export class Traffic {
 
 /** Counts what clients write to a topic and read from it, on this broker. */
 export class TopicTraffic {
-  /**
-   * The counters that the traffic is added to: the topic's own, or those shared by all topics
-   * without series of their own.
-   */
+  /** The counters for this topic's traffic. Topics beyond the limit `metrics.topics.max` share one set. */
   into: Traffic = new Traffic();
   /**
-   * Whether these counts were already exported under the topic's name. If the topic later moves to
-   * the catch-all series "(other)", they are then not added to it, which would count them twice.
+   * Whether the topic's traffic is exported under its own metric label. If so, its past traffic
+   * must not be added when the topic later moves to the shared label "(other)", or it would count
+   * twice.
    */
   isExposed = false;
 

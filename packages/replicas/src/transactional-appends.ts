@@ -63,10 +63,7 @@ export function checkGuard(
   );
 }
 
-/**
- * Encodes a transaction marker as a control batch. Its numbers are checked, because it may come
- * from an operator.
- */
+/** Encodes a transaction marker as a control batch. Validates the id and epochs, which an operator may have typed. */
 export function encodeMarker(
   { producerId, producerEpoch, coordinatorEpoch, result }: TransactionMarker,
   timestampMs: number,
@@ -93,8 +90,9 @@ function checkRange(name: string, value: number, min: number, max: number): void
 }
 
 /**
- * Throws if the producer's open transaction began before an unclean election, which may have lost
- * an abort marker. With transaction.version 1, the next commit would then include aborted records.
+ * Throws if the producer's open transaction began before an unclean election. It may have been
+ * aborted, with the marker lost in that election. With `transaction.version` 1, the producer's next
+ * transaction would then continue it, and commit the aborted records.
  */
 export function checkContinuable(
   partition: Partition,

@@ -5,8 +5,7 @@
  *     take a guard ──> the coordinator confirms the transaction ──> append, if the guard is valid
  *                          a marker in between voids the guard
  *
- * The guards belong to one leadership of one partition. A leader never truncates its log, so no
- * guard outlives a truncation.
+ * Guards are discarded when the partition's leader changes, and so before any log truncation.
  */
 import { EPOCH_BUMP_VERSION } from '@relevo/log/segment/markers';
 import type { TransactionMarker, VerificationGuard } from './partition-io.ts';
@@ -52,8 +51,8 @@ export class VerificationGuards {
 
   /**
    * Invalidates the producer's verification guard (KIP-890) when a marker ends its transaction.
-   * With `transaction.version` 2, markers carry the bumped epoch. A guard with that epoch already
-   * belongs to the next transaction, and stays valid.
+   * With `transaction.version` 2, a marker has the producer epoch of the next transaction. A guard
+   * with that epoch therefore belongs to the next transaction, and stays valid.
    */
   markerArrived({ producerId, producerEpoch, transactionVersion }: TransactionMarker): void {
     const epoch = this.#byProducer.get(producerId)?.epoch ?? -1;

@@ -211,8 +211,8 @@ export class BrokerArchive implements BackgroundWork {
   }
 
   /**
-   * The offset up to which the log is being read for an upload; Infinity if it is not. Meanwhile
-   * compaction may not pass this offset, nor remove tombstones.
+   * The end offset of the records that an upload or a backup is reading from this log, or Infinity
+   * if none is. During such a read, compaction must stay below this offset and keep all tombstones.
    */
   readsUpTo(partition: Partition): number {
     const uploadsTo = this.#find(partition)?.uploader.uploadsTo ?? Infinity;
@@ -231,9 +231,9 @@ export class BrokerArchive implements BackgroundWork {
   }
 
   /**
-   * Returns the offset from which local retention must keep segments, as their uploads are not
-   * verified yet. If retention wanted to delete some, it calls `kept`, which starts the
-   * verification.
+   * Stops local retention from deleting segments whose copies in the object store are not verified.
+   * Retention must keep the offsets from `from` on. It calls `kept` with the number of bytes that
+   * it would otherwise have deleted, which starts the verification of those segments.
    */
   holdUnchecked(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
     const { checks, checking } = this.#of(partition);
@@ -320,8 +320,8 @@ export class BrokerArchive implements BackgroundWork {
     if (!uploader.leads || !partition.knowsLatest || partition.isHidden) return undefined;
     const { pointer, isTiered, logStartOffset } = partition;
     const isMarked = (): boolean => this.points.limitOf(partition) < Infinity;
-    // Start no job while a backup (restore point) is waiting to read this partition. The backup
-    // uploads the pending records anyway.
+    // Start no upload or retention while a running backup has yet to read this partition. The
+    // backup uploads the pending records itself.
     if (isMarked()) return undefined;
     if (pointer.seed !== undefined) return () => uploader.commit(() => ({ seed: undefined }));
     if (logStartOffset > partition.localLogStartOffset && logStartOffset <= partition.highWatermark)

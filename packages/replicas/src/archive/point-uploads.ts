@@ -5,10 +5,10 @@
  *
  *     prepared ──hold──> high watermarks stand still ──upload──> tails are being uploaded ──> done
  *
- * The controller asks for the upload once all brokers have frozen their high watermarks. If these
- * are still frozen when that request arrives, they were all current at the same time (invariant B2:
- * a restore point has the committed records of one moment). Appends and replication go on
- * meanwhile; only acknowledgements wait.
+ * The controller asks for the upload once all brokers have frozen their high watermarks. A broker
+ * refuses if its freeze has timed out by then. So the backup succeeds only if all freezes
+ * overlapped, and it holds the committed records of one moment (invariant B2). Appends and
+ * replication go on during a freeze; only acknowledgements wait.
  */
 import { tailsFolder, uniqueKey } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
@@ -38,10 +38,7 @@ const SPREAD_S = 10;
  * A restore point uploads this many partitions before the rate limit `PARTITIONS_PER_S` applies.
  */
 const UNPACED = 32;
-/**
- * How long a deletion of records waits for a restore point to read them. After that, the point
- * fails.
- */
+/** How long the deletion of records waits for a running backup to read them. After that, the backup fails. */
 const YIELD_MS = 2000;
 
 /**
@@ -75,7 +72,7 @@ interface EarlierTail extends PartitionBackup {
    */
   readonly version: number;
   readonly removedBelow: number;
-  /** When the oldest data that this backup reuses was uploaded, on the monotonic clock. */
+  /** When the partition was last backed up without reusing the previous backup's objects, in monotonic ms. */
   readonly sinceMs: number;
 }
 
@@ -113,13 +110,13 @@ export class PointUploads {
     const attempt = this.#attempt;
     const mark = attempt?.marks.get(partition);
     if (attempt === undefined || mark === undefined) return;
-    // Ignore a failure here: `upload` gets the same error and reports it.
+    // Ignore an error here. The backup awaits the same promise, and reports the error.
     const read = this.#backupOf(attempt, mark).catch(() => undefined);
     await Promise.race([read, sleep(this.#parts.timers, overDistance(this.#parts, YIELD_MS))]);
     attempt.marks.delete(partition);
   }
 
-  /** The first step of a backup. Does the slow checks now, as the next step pauses all acknowledgements. */
+  /** The first step of a backup. Makes the slow checks now, because the next step blocks all acks=all producers. */
   async prepare({ pointId, metadataIndex, allowPartial }: PointStep): Promise<void> {
     const { image, timers, catalog } = this.#parts;
     for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
@@ -230,8 +227,8 @@ export class PointUploads {
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const nowMs = this.#parts.clock.monotonicMs();
-    // Reuse an earlier backup's objects only up to a certain age. An object can only be deleted
-    // whole, so reusing any part of it also retains records that were since deleted from the logs.
+    // Limit for how long backups keep reusing the objects of earlier ones. An object is kept whole
+    // while any part of it is reused, so records deleted from the logs could survive in it forever.
     const isContinued =
       earlier?.version === version &&
       nowMs - earlier.sinceMs < this.#parts.options.refreshMs &&

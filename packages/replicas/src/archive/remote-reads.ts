@@ -60,9 +60,9 @@ export class RemoteReads {
     const { log, pointer, localLogStartOffset, logStartOffset, name } = partition;
     const isRemote = logStartOffset < localLogStartOffset;
     let found = await log.offsetForTimestamp(wanted, upTo);
-    // The lookup searches the local log, and the object store below `searchedBelow`. If local
-    // retention has just deleted records above that offset, both miss them, so the client must
-    // retry.
+    // The search covers the local log, and the object store below the offset `searchedBelow`. If
+    // retention has meanwhile moved the local log start above that offset, the records in between
+    // would be missed. The client must then retry.
     const searchedBelow = isRemote
       ? Math.max(pointer.endOffset, localLogStartOffset)
       : localLogStartOffset;

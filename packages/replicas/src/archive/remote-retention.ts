@@ -1,8 +1,8 @@
 /**
- * Retention for records in the object store. It raises the start offset in the partition's archive
- * pointer (the metadata that says which records are stored there), by whole uploads. In a tiered
- * log, `retention.ms` and `retention.bytes` decide how far. The backup of an untiered log follows
- * the local log start. Garbage collection deletes the objects.
+ * Retention for a partition's records in the object store. It only raises their start offset in the
+ * cluster metadata, by whole objects; garbage collection deletes those objects later. For a tiered
+ * log, `retention.ms` and `retention.bytes` apply. If the objects are just a backup of an untiered
+ * log, they expire when their records are deleted from the local log.
  */
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { RetentionHold } from '@relevo/log/partition/retention';
@@ -116,9 +116,9 @@ export class RemoteRetention {
   }
 
   /**
-   * Whether an uploaded offset range that exceeds the retention limits must be kept because a
-   * consumer group has not read it. Keeping it keeps all later ranges too, so `dueBytes` is the
-   * size of this range plus the later ranges that also exceed the limits.
+   * Whether an expired offset range in the object store must be kept because a group has not read
+   * it. That protection has limits for age and size. The size, `dueBytes`, includes all later
+   * expired ranges, because they cannot be deleted before this one.
    */
   #isHeld(range: Range, hold: RetentionHold, dueBytes: number, spareBytes: number): boolean {
     if (hold.yieldsToSize === true && spareBytes >= range.bytes) return false;
@@ -130,8 +130,8 @@ export class RemoteRetention {
   }
 
   /**
-   * By how many bytes the remote and local records together exceed `retention.bytes`; negative if
-   * they are below it. Of a partly uploaded segment, only the uploaded part counts.
+   * The partition's size minus `retention.bytes`, so negative if it is within the limit. The size
+   * is `remoteBytes` in the object store plus the local segments whose upload has not begun.
    */
   #spareBytes(remoteBytes: number): number {
     const { log, pointer } = this.#uploader.partition;

@@ -39,9 +39,9 @@ export async function cutUploads(
       why: failureOf(error),
     });
   }
-  // The epoch of the last uploaded record is unknown (-1) if the index of the uploads was lost.
-  // Take it from the local log, which would otherwise seem to diverge from the uploads and be
-  // discarded.
+  // If the index in the object store was lost, the leader epoch of the last uploaded record is
+  // unknown (-1). Look it up in the local log. Otherwise the epochs would differ, and the local log
+  // would be discarded as having diverged from the uploaded records.
   if (uploaded.manifest && uploaded.lastEpoch === -1 && partition.isOpen)
     uploaded = { ...uploaded, lastEpoch: partition.epochAt(pointer.endOffset - 1) };
   await parts.propose({

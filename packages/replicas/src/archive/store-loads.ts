@@ -7,7 +7,7 @@
  *   - After an unclean election, the object store is authoritative: a log that lacks uploaded
  *     records restarts at the offset where the uploads end.
  *
- * After a rewind, the replica first removes the rewound records from the manifest.
+ * If a mirror has truncated the log, the removed records are first dropped from the store's index.
  */
 import { readBackup } from '@relevo/archive/backups';
 import { failureOf, unavailable } from '@relevo/archive/objects';
@@ -190,8 +190,9 @@ export class StoreLoads {
     const { objects, crc32c, logger } = this.#deps;
     const root = await objects.decode(pointer.manifest, ManifestCodec);
     const known = decodeSnapshot(await objects.read(root.producers), crc32c) ?? [];
-    // Treat no transaction as open: the data in the object store already says how each of its
-    // transactions ended, and nobody will write their markers again.
+    // Mark all producers' transactions as closed. The object store already records whether each
+    // uploaded transaction was aborted, and no marker will arrive to close one in the new, empty
+    // log.
     const producers = known.map((entry) => ({ ...entry, openFrom: undefined }));
     logger.warn('the store has records that this leader lacks: its log starts again after them', {
       partition: partition.name,

@@ -13,7 +13,7 @@ import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 import type { Uploader } from './uploader.ts';
 
-/** One check covers segments up to about this size, so that a full disk gets room step by step. */
+/** Uploaded segments are verified and then deleted locally in steps of this size, to free disk space early. */
 const STEP_BYTES = 64 * 1024 * 1024;
 
 export interface UploadChecksDeps extends ArchiveParts {
@@ -24,7 +24,7 @@ export interface UploadChecksDeps extends ArchiveParts {
 }
 
 export class UploadChecks {
-  /** Local retention may delete below this offset. It is 0, except right after uploads have been verified. */
+  /** The offset below which uploads were just verified, so that local segments may be deleted. Otherwise 0. */
   checkedTo = 0;
   /** The size of the segments that local retention would delete once their uploads are verified. */
   wantedBytes = 0;
@@ -49,7 +49,7 @@ export class UploadChecks {
     return this.damage !== undefined || this.#wantedTo() > partition.localLogStartOffset;
   }
 
-  /** Verifies the next uploads, so that their local segments can be deleted. Repairs any known damage instead. */
+  /** Repairs known damage in the object store. If there is none, verifies the uploads of the oldest local segments. */
   run(): Promise<void> {
     return this.#turns.run(() => {
       this.#uploader.checkLeads();
@@ -72,13 +72,13 @@ export class UploadChecks {
     const { partition } = this.#uploader;
     const { image, catalog } = this.#deps;
     const generation = image().archive?.generation;
-    // Check that the object store was not emptied or replaced. The operator would then have to
-    // reset the archive, which discards even intact uploads, so the local segments must stay.
+    // Fail if the object store has lost this cluster's registration object. The remedy for that,
+    // `relevo backup reset`, discards all uploads, so the local segments must not be deleted.
     await catalog.checkRegistered(generation ?? 'none');
     this.#uploader.checkLeads();
     const end = this.#wantedTo();
     const damage = await this.#check(partition.localLogStartOffset, end);
-    // If the operator has reset the archive meanwhile, the uploads just verified are discarded.
+    // Keep the local segments if `relevo backup reset` has discarded all uploads during the check.
     if (generation !== image().archive?.generation) return;
     this.#damage ??= damage?.problem;
     if (this.damage !== undefined) return;
@@ -105,8 +105,8 @@ export class UploadChecks {
     if (problem !== undefined)
       await this.#uploadAgain({ startOffset: Infinity, endOffset: Infinity, bytes: 0, problem });
     await uploader.exclusively(() => uploader.dropLostProducers());
-    // Report damage just below the local log start: the disk no longer has the records to repair
-    // it.
+    // Check whether the damage extends to records that are no longer on the local disk. Those
+    // cannot be uploaded again, so just report it.
     const lost = await this.#check(start - 1, start);
     if (lost) reportDamage(partition, lost);
     this.#damage = undefined;

@@ -16,7 +16,7 @@ export class UploadRefresh {
   readonly #parts: UploadChecksDeps;
   /** The wall time at which deleted records were last purged from the partition's data in the object store. */
   #cleanMs = 0;
-  /** The end offset of the partition's oldest upload. After a failed read, the search for damage stops there. */
+  /** The end offset of the oldest uploaded object. If rewriting that object fails, it is checked for damage. */
   #firstRangeEnd = 0;
   /** A jitter factor between 0.75 and 1 for the interval, so that partitions do not all upload at once. */
   readonly #share: number;
@@ -56,7 +56,7 @@ export class UploadRefresh {
     }
   }
 
-  /** Purges deleted records from the uploads. If the last purge was recent, just returns its wall time. */
+  /** Purges deleted records from the object store, unless that was done recently: then it returns when that was. */
   async #refresh(): Promise<number | undefined> {
     const uploader = this.#uploader;
     const { remote } = this.#parts;
@@ -71,8 +71,9 @@ export class UploadRefresh {
     const first = await remote.ranges(pointer).next();
     uploader.checkLeads();
     this.#firstRangeEnd = first.done === true ? 0 : first.value.endOffset;
-    // The manifest (the index of the uploads) may share an object with deleted records, which keeps
-    // them in the store. The object's key contains the offset of its first record.
+    // The index of the uploads is stored in an object that may also hold records. Find the offset
+    // of its first record: if that is deleted, the index must move so that the object can be
+    // removed.
     const rootFrom = pointer.manifest ? firstOffsetOf(pointer.manifest.key) : Infinity;
     if (this.#mayHoldCompacted) await uploader.startOver();
     else if (

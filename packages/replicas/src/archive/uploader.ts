@@ -51,20 +51,20 @@ export type Uploaded = Pick<
 
 export class Uploader {
   readonly partition: Partition;
-  /** Set when an upload could not read the manifest of a tiered log, until that is repaired. */
+  /** The error message, while the partition's index in the object store is missing or damaged. */
   lostManifest: string | undefined;
   readonly #role: LeaderRole;
   readonly #parts: ArchiveParts;
   readonly #jobs = new Semaphore(1);
   readonly #commits = new Semaphore(1);
   /**
-   * Whether a request to mark the partition as tiered is in flight to the controller. The request
-   * would store the log start offset in the cluster metadata, so the local log start must not move
-   * until the outcome is known.
+   * Whether the controller is being asked to mark the partition as tiered. If it agrees, the log
+   * start offset in that request becomes the one that clients see. So local retention must not
+   * delete any records until the answer arrives.
    */
   #isTiering = false;
   #uploadsTo = Infinity;
-  /** Caches the `offset` that uploads must not pass, and the nearest batch `boundary` at or below it. */
+  /** Caches the last lookup of the nearest batch boundary at or below an offset. */
   #floor = { offset: 0, boundary: 0 };
   /** The time since which records have been waiting for their upload to the object store. */
   #waitingSinceMs: number | undefined;
@@ -93,8 +93,9 @@ export class Uploader {
   }
 
   /**
-   * Describes the records in the object store that the next upload appends to. It is empty if the
-   * backup of an untiered log no longer matches the log, so that the backup starts over.
+   * Describes the partition's records in the object store, after which the next upload continues.
+   * If they are only a backup and no longer match the log, the result is empty, so uploading starts
+   * over.
    */
   get uploaded(): Uploaded {
     const { partition } = this;
@@ -118,7 +119,7 @@ export class Uploader {
     return Math.max(tombstonesRemovedBelow, markersRemovedBelow);
   }
 
-  /** Lowers an upload's end offset to exclude batches that a mirror's failover may still truncate. */
+  /** Caps an upload's end offset, to exclude records of a mirrored topic that a cluster failover may truncate. */
   #belowRewinds(end: number): number {
     const { rewindFloor: offset, log } = this.partition;
     if (end <= offset) return end;
@@ -149,7 +150,7 @@ export class Uploader {
     return bytes >= options.rangeBytes || hasRolled || isOld ? bytes : 0;
   }
 
-  /** How long the records that are not uploaded yet may wait, if no more arrive. */
+  /** The time until the next upload is due, assuming that no more records are appended. */
   get dueInMs(): number {
     const { clock, options } = this.#parts;
     const { localLogStartOffset, logEndOffset } = this.partition;
@@ -183,8 +184,8 @@ export class Uploader {
     let rangesLeft = this.#parts.roundTripMs ? DISTANT_RANGES_PER_COMMIT : 1;
     this.#uploadsTo = upTo;
     try {
-      // Upload the whole compacted part before the metadata records the upload. If the backup ended inside that
-      // part, it could miss tombstones that compaction removes before the next upload.
+      // Keep uploading to the end of the log's compacted part before committing. A backup that
+      // ended earlier could hold a value whose tombstone is compacted away before it gets uploaded.
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
       while (
         after.endOffset < Math.min(upTo, this.#compactedBelow()) ||
@@ -206,23 +207,23 @@ export class Uploader {
     this.#waitingSinceMs = undefined;
   }
 
-  /** Discards the partition's uploads, so that they are made anew. Does nothing if they hold tiered records. */
+  /** Discards the partition's backup, so that the whole log is uploaded again. Does nothing for tiered data. */
   startOver(): Promise<void> {
     return this.commit((now) => (hasRemotePart(now) ? undefined : nothingAt(0)));
   }
 
   /**
-   * Replaces the uploads that contain the `damaged` offsets with records from the local log. If the
-   * later uploads cannot be kept, they are replaced too, at most up to `upTo`. The metadata changes
-   * in one commit, so the uploaded offset range never shrinks. Call it within `exclusively`.
+   * Uploads the `damaged` offset range again from the local log. If the objects after that range
+   * cannot be reused, their records are uploaded again too, at most to offset `upTo`. A single
+   * metadata update then switches to the new objects. The caller must hold the `exclusively` lock.
    */
   async uploadAgain(damaged: Span, upTo: number): Promise<void> {
     const { objects, clock, slots, put } = this.#parts;
     const scope = this.#scope;
     const { pointer, log } = this.partition;
     const root = await truncatedRoot(objects, pointer, damaged.startOffset, clock.wallMs());
-    // Keep the uploads that follow the damaged range, unless the log was compacted there. Its
-    // batches might then no longer end where those uploads begin.
+    // Reuse the objects after the damaged range, unless compaction has changed that range in the
+    // local log. The re-uploaded batches might then not end exactly where the next object begins.
     const rest =
       damaged.startOffset < log.gapsBelow
         ? undefined
@@ -339,10 +340,7 @@ export class Uploader {
     });
   }
 
-  /**
-   * Deletes the local records below the log start offset that the cluster metadata give for this
-   * tiered partition.
-   */
+  /** A tiered partition's log start offset is kept in the cluster metadata. Deletes the local records below it. */
   followStart(): void {
     const { logStartOffset, localLogStartOffset, highWatermark, log } = this.partition;
     if (logStartOffset <= localLogStartOffset || logStartOffset > highWatermark) return;

@@ -1,13 +1,10 @@
 /**
- * Compacts the logs of topics with `cleanup.policy=compact` in the background, leaders and followers
- * independently of each other (`log/src/compaction/log-compaction.ts`). One log at a time: first those whose
- * records have waited longer than `max.compaction.lag.ms`, then the one with the largest share of new
- * bytes.
+ * Compacts the logs of topics with `cleanup.policy=compact` in the background. Each replica
+ * compacts its own log (`log/src/compaction/log-compaction.ts`). One log is compacted at a time:
+ * first those that have exceeded `max.compaction.lag.ms`, then the one with the highest dirty
+ * ratio.
  *
- *     waiting ──every log.cleaner.backoff.ms──> look ──a log is due──> pass ──> look
- *        ^─────────────── no log is due ──────────┘
- *
- * A pass works for a few milliseconds, and then lets the event loop turn.
+ * Compaction yields to the event loop every few milliseconds.
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
@@ -137,7 +134,6 @@ export class Cleaner implements BackgroundWork {
     return highest;
   }
 
-  /** The log to compact next. */
   #next(): Candidate | undefined {
     const { table, clock, cleanerMetrics } = this.#deps;
     const nowMs = clock.wallMs();
@@ -246,10 +242,7 @@ export class Cleaner implements BackgroundWork {
     });
   }
 
-  /**
-   * Logs the outcome of compacting a log, and delays the next attempt if this one did not complete.
-   * It takes the log instead of the partition, which may have another log by now, or none.
-   */
+  /** Logs the outcome of a compaction. If it did not complete, delays the next attempt for that log. */
   #ended(
     { name, log }: { readonly name: string; readonly log: PartitionLog },
     end: PassEnd,

@@ -8,9 +8,9 @@
  *     journal       the journal's present files are deleted
  *     leftovers     the directories of deleted topics are removed
  *
- * A successful run has erased all that was due when it began. If that was more than a quarter of
- * the deadline ago, the task is reported as overdue. Nothing is stored, so after a restart each
- * task counts as overdue until it has succeeded once.
+ * A task is reported as overdue if its last successful run began more than a quarter of the
+ * deadline ago. Those times are kept only in memory, so after a restart each task counts as overdue
+ * until it has succeeded once.
  */
 import { rateLimit } from '@relevo/archive/rate-limit';
 import { ApiError } from '@relevo/base/errors';
@@ -67,9 +67,9 @@ export interface EraserDeps extends Omit<RecordExpiryDeps, 'pace'> {
 }
 
 interface Task {
-  /** When the task's last successful run began, on the monotonic clock. All that was due by then is erased. */
+  /** When this erasure task's last successful run began, in monotonic ms. Data deleted before then is off the disk. */
   cleanMs: number;
-  /** The run in progress. Its target offset is fixed at the start, so that it ends even if the log grows. */
+  /** The unfinished run, if any. `target` is where it stops, such as the log end offset at the time it began. */
   run?: { readonly beganMs: number; readonly target: number } | undefined;
   obstacle?: Obstacle | undefined;
 }
@@ -78,7 +78,7 @@ interface Replica {
   readonly partition: Partition;
   readonly log: PartitionLog;
   readonly tasks: Record<'expiry' | 'late' | 'rewrite' | 'compaction', Task>;
-  /** The replica's leader state when `expiry` was created. `expiry` is replaced when the leadership changes. */
+  /** The replica's leader state as last seen, to detect that it has gained or lost the leadership. */
   leader: Partition['leader'];
   expiry: RecordExpiry;
 }
@@ -227,14 +227,14 @@ export class Eraser implements BackgroundWork {
     name: keyof Replica['tasks'],
     attempt: (replica: Replica, target: Offset) => Promise<Outcome>,
   ): Promise<void> {
-    // Rewrites take turns, because each needs free space for a whole segment.
+    // Rewrite only one log at a time, because a rewrite needs free disk space for a whole segment.
     const slots = new Semaphore(name === 'rewrite' ? 1 : LOGS_AT_ONCE);
     const run = async (replica: Replica): Promise<void> => {
       const { partition, log, tasks } = replica;
       await this.#deps.pace(0);
       if (!isInUse(partition) || partition.log !== log) return;
       const limit = name === 'rewrite' ? log.localLogStartOffset : log.logEndOffset;
-      // Cap the target offset, because the log may have been truncated since the task began.
+      // Cap the offset up to which this task erases, in case the log was truncated after it began.
       const upTo = (target: number): Offset => Math.min(target, limit) as Offset;
       await this.#try(
         tasks[name],
@@ -256,7 +256,7 @@ export class Eraser implements BackgroundWork {
     return (task.run = { beganMs: this.#deps.clock.monotonicMs(), target });
   }
 
-  /** Makes one attempt at a task, if it is due. Expected errors, such as of I/O, go to `task.obstacle`. */
+  /** Runs an erasure task once, if it is due. If it cannot finish, the reason is stored in `task.obstacle`. */
   async #try(
     task: Task,
     attempt: (target: number) => Outcome | Promise<Outcome>,

@@ -60,7 +60,7 @@ export class MinOffsetReports {
     ];
   }
 
-  /** The lowest offset of the partition that a group still needs. */
+  /** The lowest offset in the partition that any consumer group or share group has yet to consume. */
   lowest(role: LeaderRole): MinCommittedOffset {
     return lowerMinOffset(
       this.#lowestOf(role, GROUPS_TOPIC),
@@ -69,8 +69,8 @@ export class MinOffsetReports {
   }
 
   /**
-   * The lowest offset of the partition that a share group still needs. Without
-   * `group.protects.retention`, only share groups that have had delayed jobs count.
+   * The lowest offset in the partition that a share group has yet to consume. Unless the topic sets
+   * `group.protects.retention`, this covers only share groups that have used delayed delivery.
    */
   lowestOfShareGroups(role: LeaderRole): MinCommittedOffset {
     return this.#lowestOf(role, SHARE_STATE_TOPIC);
@@ -135,8 +135,8 @@ export class MinOffsetReports {
     };
     for (const { topicId, partitions } of request.topics) {
       for (const stated of partitions) {
-        // Skip partitions that are not led here. The sender learns of the new leader from its own
-        // image.
+        // Ignore partitions that are idle or not led here. No error is needed, because the
+        // coordinator learns of a new leader from the cluster metadata.
         const partition = table.find(topicId, stated.partition);
         const role = partition?.isAwake === true ? partition.leader : undefined;
         if (role === undefined) continue;

@@ -24,7 +24,7 @@ const LATE_RUNS_MAX = 1000;
 /** What keeps records from being erased, and what the operator can do about it. */
 export interface Obstacle {
   readonly why: string;
-  /** Whether to report this at once, because the records may already be past their erasure deadline. */
+  /** Whether to warn the operator at once, because the deadline for erasing the records may have passed. */
   readonly isUrgent?: boolean;
 }
 
@@ -42,11 +42,12 @@ export class RecordExpiry {
   readonly #deps: RecordExpiryDeps;
   #scannedTo = 0;
   #newestMs = 0;
-  /** Whether the scan has reached the high watermark once. Until then, any record may be overdue. */
+  /** Whether the search for expired records with out-of-order timestamps has covered the whole log at least once. */
   #hasCaughtUp = false;
   /**
-   * Offset ranges with records whose timestamps are much older than those of preceding records, so
-   * that they cannot be deleted on time. Sorted by both `endOffset` and `oldestMs`.
+   * The offset ranges whose timestamps are much older than those of earlier offsets. A log is
+   * deleted from its start, so these records outlive `retention.ms`. Both fields ascend along the
+   * array.
    */
   #late: { endOffset: number; readonly oldestMs: number }[] = [];
 
@@ -133,7 +134,7 @@ export class RecordExpiry {
     else late.push({ endOffset: nextOffset, oldestMs });
   }
 
-  /** Yields the committed batches that have records, for as long as the leadership lasts. */
+  /** Yields the non-empty data batches from offset `from` to the high watermark. Stops if the leader changes. */
   async *#batches(
     from: number,
   ): AsyncGenerator<{ header: BatchHeader; bytes: Uint8Array; at: number }> {

@@ -7,8 +7,8 @@
  *
  *     coordinators ──minimum committed offsets──> leader ──log start──> followers
  *
- * In all other topics, retention by time waits in the same way for share groups that have had delayed jobs.
- * When the disk is almost full, retention waits for no group.
+ * In all other topics, only share groups that use delayed delivery get this protection, and only
+ * against `retention.ms`. When the disk is almost full, no records are kept for any group.
  *
  * For a tiered log with records in the object store, `archive/remote-retention.ts` applies the
  * retention. This file only deletes such a log's local segments, once they are uploaded.
@@ -70,7 +70,7 @@ export class Retention implements BackgroundWork {
     this.#deps = deps;
   }
 
-  /** Starts a retention pass. If disk space is low, it also wakes idle logs that may be able to free some. */
+  /** Applies retention to all non-idle logs. If the disk is nearly full, also to idle tiered or restored logs. */
   run(): void {
     const { table, space, clock } = this.#deps;
     if (space.isLow)
@@ -98,8 +98,8 @@ export class Retention implements BackgroundWork {
    * them.
    */
   applyTo(partition: Partition): number {
-    // Hidden (deleted, but restorable) topics are skipped, because nobody reports what groups and
-    // queues still need of them.
+    // Skip soft-deleted ("hidden") topics. Coordinators do not report committed offsets for them,
+    // so retention could delete records that a group needs once the topic is restored.
     if (!partition.isOpen || partition.failure !== undefined || partition.isHidden) return 0;
     if (partition.dueRewinds.length > 0) return 0;
     try {
@@ -185,8 +185,8 @@ export class Retention implements BackgroundWork {
     const holdNow = (): RetentionHold | undefined =>
       this.#holdOf(partition, (bytes) => (keptBytes = bytes));
     const isPaused = this.#isPaused(partition);
-    // A follower of a tiered log deletes nothing by itself, because only the leader knows whether
-    // the deleted records would be available in the object store.
+    // Delete nothing here if retention is paused, or is applied to tiered data in the object store
+    // instead. A follower of a tiered log only deletes what its leader has deleted.
     const waits = isPaused || archive.startsInPointer(partition) || (!role && partition.isTiered);
     const hold = waits ? keepFrom(before) : holdNow();
     log.applyRetention(clock.wallMs(), highWatermark, hold);
@@ -199,8 +199,9 @@ export class Retention implements BackgroundWork {
   }
 
   /**
-   * Whether retention is paused for the partition. It is paused after a restore, while a restore
-   * point waits to read the log, and while the log start follows the source of a mirror.
+   * Whether retention is paused: for a while after the partition was restored, while a running
+   * backup has yet to read it, and while it is mirrored, because the source cluster then decides
+   * what is deleted.
    */
   #isPaused(partition: Partition): boolean {
     const { archive, clock, space } = this.#deps;
@@ -242,8 +243,8 @@ export class Retention implements BackgroundWork {
   #deleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
     role.boundsMoved();
     if (hold === undefined || hold.from >= partition.logStartOffset) this.#gaveUp.delete(role);
-    // Log that retention has deleted records that a group still needs. `yieldsToSize` is set if
-    // they were a share group's delayed jobs, whose loss is reported elsewhere.
+    // Warn that retention has deleted records that a group had not read. Skip that if they were
+    // kept only for a share group's delayed jobs (`yieldsToSize`).
     else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);
   }
 

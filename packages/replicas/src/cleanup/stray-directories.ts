@@ -1,9 +1,9 @@
 /**
- * Removes directories left by deleted topics: of replicas whose topic was deleted while this broker
- * was down, and those that were set aside. They are removed once the metadata says that their topic
- * id was deleted, and after a delay, so that operators can save data. A topic id that is merely
- * missing from the image proves nothing: the image may be old. An incomplete directory left by a
- * crash never held synced records, and is removed too.
+ * Removes the leftover log directories of deleted topics, for example of a topic that was deleted
+ * while this broker was down. Removal is delayed, so that operators can rescue data. The metadata
+ * must list the topic id as deleted: an id that is just unknown may mean that the metadata is
+ * stale. Directories whose creation was interrupted by a crash hold no synced records, and are
+ * removed too.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
@@ -49,10 +49,7 @@ export class StrayDirectories {
     this.#scanIn(0);
   }
 
-  /**
-   * Schedules a scan if topics were deleted. It uses the image's deleted topic ids, because a
-   * metadata delta omits topics that were both created and deleted within it.
-   */
+  /** Schedules a search for leftover directories if the metadata's list of deleted topic ids has changed. */
   imageChanged({ deletedTopics }: ClusterImage): void {
     if (deletedTopics === this.#seen) return;
     this.#seen = deletedTopics;

@@ -1,7 +1,7 @@
 /**
- * Deletes or keeps the logs on this broker's disk that the metadata image does not assign to it.
- * The reconciler calls this only with images that show the broker's current epoch, so they are
- * newer than anything that the broker saw before its restart.
+ * Deletes or keeps the logs on this broker's disk that the cluster metadata does not assign to it.
+ * It runs only once the metadata includes the broker's current registration, so stale metadata
+ * cannot cause a deletion. A "stray" log is left for the operator to remove.
  *
  *     a replica that ends while the broker runs    deleted at once
  *     found at the start, and
@@ -10,9 +10,9 @@
  *       its topic is unknown                       kept as stray
  *     either, after --force-new-cluster            kept as stray: the metadata may lack the move that brought it here
  *
- * A crash may interrupt a deletion. What is left is an old copy of the log, or a log that counts as
- * lost. If the partition is assigned to this broker again, an old copy catches up like any follower
- * that was away, and a lost log is forgotten.
+ * A crash during a deletion leaves either the old log, or just its entry in the list of expected
+ * logs. If the partition is assigned to this broker again, an old log catches up like any follower,
+ * and a leftover entry is removed.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
@@ -71,8 +71,9 @@ export class UnplacedLogs {
   }
 
   /**
-   * Decides which logs from the broker's last run are to be deleted, forgotten or kept as stray.
-   * Must be called before any log is opened.
+   * At startup, finds the logs that are no longer assigned to this broker, and queues those that
+   * are safe to delete. It also unregisters missing logs that are not needed. Call it before
+   * opening any log.
    */
   start(): void {
     const { directory, image, localId, logger, strays } = this.#deps;
@@ -110,14 +111,15 @@ export class UnplacedLogs {
     );
   }
 
-  /** Whether a log of the partition waits for its deletion. */
+  /** Whether this broker has a leftover log of the partition that is queued for deletion. */
   has(topicId: Uuid, partition: number): boolean {
     return this.#waiting.size > 0 && this.#waiting.has(keyOf(topicId, partition));
   }
 
   /**
-   * Deletes the leftover log of a partition that has moved away, if the other replicas can do
-   * without it. Returns the log's name if so.
+   * Deletes the leftover log of a partition that was reassigned to other brokers, once the
+   * partition has a leader and `min.insync.replicas` in sync. Returns the log's name if the
+   * deletion has begun.
    */
   reconcile(topicId: Uuid, partition: number): string | undefined {
     const { image, localId, settingsOf } = this.#deps;
@@ -140,8 +142,9 @@ export class UnplacedLogs {
   }
 
   /**
-   * Closes and deletes the log of a replica that the metadata no longer assigns to this broker. The
-   * log is kept if the metadata may have lost changes through `--force-new-cluster`.
+   * Closes and deletes the log of a replica that is no longer assigned to this broker. After
+   * `--force-new-cluster` the log may be kept instead, because the metadata may have lost its
+   * assignment.
    */
   end(partition: Partition): void {
     const { image, directory } = this.#deps;
@@ -181,12 +184,12 @@ export class UnplacedLogs {
     return this.#busy.get(name);
   }
 
-  /** Forgets a log that is gone, so that a new one can be created in its place. */
+  /** Removes a log from the data directory's list of expected logs, so that its absence is not taken for data loss. */
   forget(name: string): void {
     const { directory, logger } = this.#deps;
     directory.forget(name).catch((error: unknown) => {
-      // A warning is enough. The deleted log stays listed on disk, so the next startup finds it
-      // missing and repeats this cleanup.
+      // A warning is enough: the log's name stays in the list of expected logs, so the next startup
+      // finds the log missing and tries again to remove the name.
       logger.warn(
         'could not remove a deleted log from the lists in the data directory (durable-logs, failed-logs)',
         { partition: name, why: messageOf(error) },
@@ -194,10 +197,7 @@ export class UnplacedLogs {
     });
   }
 
-  /**
-   * Finds a directory's partition in the image: by topic id, or by topic name if the id is
-   * unreadable.
-   */
+  /** Looks up a log directory's partition in the cluster metadata: by topic id or, if that is unreadable, by name. */
   #placementOf({ topic, topicId, partition }: PartitionDirectory): PartitionImage | undefined {
     const { storedTopics, topicsByStorageName } = this.#deps.image();
     const known =

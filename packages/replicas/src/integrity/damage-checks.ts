@@ -1,16 +1,15 @@
 /**
- * Handles reports that data from this leader arrived damaged. They come from followers and from
- * clients, which may report anything. The leader reads that part of its log again and checks it. If
- * it is damaged, the log is repaired (`repairs.ts`). Otherwise the damage happened on
- * the way, and one line is logged.
+ * Handles reports from followers and clients that records from this leader arrived damaged. A
+ * report may be false, so the leader checks that part of its log. If the log is damaged, it is
+ * repaired (`repairs.ts`). Otherwise the damage happened in transit, and a warning is logged.
  *
  *     report ──> not the leader, offset not in the log, check running, or too soon: ignored
  *            └─> check ──> damaged: the log is repaired
  *                      └─> intact: log a line, and no further check of this partition for a while
  *
  * Ignoring a report is safe, because every read for a fetch is checked anyway. Followers and
- * clients have separate pauses, so that clients with false reports cannot suppress a follower's
- * report.
+ * clients are rate-limited separately, so that false reports from clients cannot suppress a
+ * follower's.
  */
 import { LogError } from '@relevo/log/files/log-error';
 import type { Clock, Logger } from '@relevo/base/ports';
@@ -20,7 +19,7 @@ import type { PartitionMetrics } from '../partition-metrics.ts';
 
 /** Pause after a check that found no damage, before the next check of that partition. */
 export const INTACT_PAUSE_MS = 10_000;
-/** Bytes to read from the reported offset, where the damaged data began. */
+/** When a client or follower reports damaged records, this many bytes of the log are checked from that offset on. */
 const CHECKED_BYTES = 1024 * 1024;
 /**
  * A client's report of damaged data makes the broker check its log. At most this many such checks

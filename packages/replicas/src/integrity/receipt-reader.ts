@@ -59,7 +59,7 @@ interface OpenBatch extends Pick<ReceiptCheck, 'committed' | 'aborted'> {
   readonly cursor: RecordCursor;
   /** Whether the cursor is at a record; false once it has passed the last one. */
   hasRecord: boolean;
-  /** The last offset that was looked for. The cursor cannot go back. */
+  /** The offset that was last looked up in this batch. For a lower offset, the batch must be read again. */
   sought: number;
 }
 
@@ -105,8 +105,8 @@ export class ReceiptReader {
       return last;
     }
     const { log } = partition;
-    // Flush first, so that the check reads the disk and not memory. A new log without files of its
-    // own is served from memory until those files exist.
+    // A new log's records are at first only in the broker's shared journal, and are read from
+    // memory. Write them to segment files, so that this check verifies what is on disk.
     if (log.isInJournal) await log.flush();
     const isRemote = (): boolean => offset < log.localLogStartOffset && partition.pointer.isTiered;
     const remote = isRemote() ? await this.#deps.remote.batchAt(partition, offset) : undefined;
@@ -143,8 +143,8 @@ export class ReceiptReader {
       batch.hasRecord = cursor.next();
     }
     if (!batch.hasRecord || cursor.offset > claim.offset) return { state: 'COMPACTED' };
-    // Charge the record's size to the rate limit even if its batch was already loaded. A request
-    // could ask for the checksum of one large record many times.
+    // Count the record's bytes towards the rate limit even if its batch was already in memory.
+    // Otherwise a request could have one large record checksummed many times at no cost.
     this.bytes += cursor.end - cursor.start;
     const isEqual = recordCrcOf(cursor, this.#deps.crc32c) === claim.recordCrc;
     if (header.isControl || !isEqual) {
@@ -179,10 +179,7 @@ function withoutReading(partition: Partition, claim: ReceiptClaim): ReceiptCheck
   };
 }
 
-/**
- * The epoch in which this replica leads. Undefined if it does not lead, or may still hand over to a
- * replica with a longer log.
- */
+/** Returns the leader epoch if this replica is the leader and is sure to have all acknowledged records. */
 const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
   knowsLatest ? leader?.replica.leaderEpoch : undefined;
 

@@ -1,8 +1,8 @@
 /**
- * Opens the logs that existed when the broker started. After a crash this is a recovery, which may
- * read a lot. A few logs are opened at a time: reads and syncs run off the event loop, and
- * computing is done in slices, so that heartbeats and Raft are not delayed. Logs that clients need
- * come first, then those that were being written, and then the quiet ones.
+ * Opens the existing logs at startup, which after a crash includes recovering them. It opens a few
+ * at a time and yields to the event loop, so that heartbeats and Raft are not delayed. Logs that
+ * clients are waiting for come first, then those that were being written before the restart, then
+ * idle ones.
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';

@@ -1,6 +1,6 @@
 /**
  * Repairs damaged logs with batches from other replicas (`log-repair.ts` of @relevo/log), one log
- * at a time. The replica stays in use meanwhile: it may have the only copy of other records.
+ * at a time. A damaged replica stays online, because its intact records may exist nowhere else.
  *
  *     damage ──> attempt ──> repaired
  *                  ↑   ├───> no replica returns some records: report their offsets ──┐
@@ -24,8 +24,8 @@ import { logCannotCopy, logKeptInUse } from './advice.ts';
 const PAUSE_MIN_MS = 100;
 const PAUSE_MAX_MS = 5_000;
 /**
- * A leader resigns if repairing its log takes longer than this. It tries the repair first because,
- * as a follower, it might have to truncate its log, which fails in a damaged segment.
+ * A leader with a damaged log resigns if the repair takes longer than this. It does not resign at
+ * once, because a follower may have to truncate its log, and that fails in a damaged segment.
  */
 const HAND_OVER_MS = 500;
 /**
@@ -101,7 +101,7 @@ export class Repairs {
   cannotCopy(partition: Partition, follower: BrokerId, from: Offset): void {
     const logged = this.#notCopied.get(partition) ?? [];
     if (!partition.isDamagedInPart || logged.includes(follower)) return;
-    // Log nothing yet while a running repair may still succeed.
+    // Do not warn about the stuck follower yet if the damaged records may still be repaired.
     if (partition.state.condition !== 'needed' && partition.log.repair.missing.length === 0) return;
     this.#notCopied.set(partition, [...logged, follower]);
     logCannotCopy(this.#deps.logger, partition.name, follower, from);

@@ -1,8 +1,8 @@
 /**
- * Reports to the controller which replicas of this broker cannot be used, which can be used again,
- * and which logs a recovery has truncated (`ReplicaState.report`). A replica is reported as long as the
- * image differs from its real state. So a lost report is repeated, and an outdated one is dropped.
- * Reports are batched, one request at a time.
+ * Reports to the controller which replicas of this broker have failed, work again, or were
+ * truncated by crash recovery. A replica is reported for as long as the cluster metadata (the
+ * "image") disagrees with its real state. So a lost report is repeated, and an outdated one is
+ * dropped. Reports are batched, one request at a time.
  *
  *     failed, or copied again ──> review ──image differs──> queued ──> sent ──> the image shows it
  *                                                             ↑─────────┘ unknown outcome: after a delay
@@ -42,8 +42,8 @@ export class ReplicaReports {
   readonly #deps: ReplicaReportsDeps;
   readonly #queue = new Set<Partition>();
   /**
-   * Replicas whose offline state could not be written to the disk. Their logs cannot be trusted
-   * anyway, so their next report to the controller is sent without waiting for that write.
+   * A replica's offline state is normally saved to disk before it is reported to the controller.
+   * For these replicas that write has failed, so their next report is sent without it.
    */
   readonly #withoutNote = new WeakSet<Partition>();
   #isSending = false;
@@ -54,8 +54,8 @@ export class ReplicaReports {
   }
 
   /**
-   * Queues a report if the image does not show the replica's real state. Must be called when the
-   * replica has failed or works again, and periodically.
+   * Queues a report to the controller if the cluster metadata is wrong about whether this replica
+   * is usable. Call it when the replica has failed or works again, and periodically.
    */
   review(partition: Partition): void {
     if (this.#closed || this.#reportOf(partition) === undefined) return;
@@ -69,8 +69,8 @@ export class ReplicaReports {
   }
 
   /**
-   * Returns what to report about the replica. Undefined if the image already shows its state, or
-   * does not show the current broker epoch yet.
+   * Returns the replica's state to report to the controller. Undefined if the cluster metadata
+   * already shows that state, or is so old that it lacks this broker's current registration.
    */
   #reportOf(partition: Partition): ReplicaReport | undefined {
     const { image, localId, brokerEpoch } = this.#deps;
@@ -123,10 +123,9 @@ export class ReplicaReports {
   };
 
   /**
-   * Whether the report to the controller must wait until the replica's state is saved on disk. That
-   * is so for a working replica that is reported offline only because it may lack records, and so
-   * must not lead. If the state were not saved, a restart would treat the replica as failed.
-   * Reports of failed replicas never wait.
+   * Whether a report to the controller must wait for a disk write. A working replica is reported as
+   * offline if it may lack records, so that it is not elected. That reason must be on disk first,
+   * or after a restart the broker would take the offline status to mean that the log has failed.
    */
   #waitsForNote(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {
     const wasRefused = this.#withoutNote.delete(partition);

@@ -1,15 +1,12 @@
 /**
- * Reads the logs of all replicas in the background, leaders and followers, to find damage in
- * records that nobody reads while other replicas still have them intact. A follower's log is
- * otherwise not read until it leads.
+ * Periodically reads all logs in the background, to find damage while other replicas still have
+ * intact copies. Old records and followers' logs might otherwise go unread for a long time.
  *
- *     each log:  first seen ──within an interval──> pass ──an interval after its start──> pass …
- *
- * One log is read at a time, the longest overdue first, in small pieces at a limited rate. The time
- * of a log's first pass depends on its name and on when the broker started. So the passes are
- * spread over the interval, and a broker that restarts often does not always skip the same logs.
- * Damage is handled as usual (`Repairs.damageFound`). The checkpoints of the data directory are
- * checked once per interval too.
+ * One log is read at a time, at a limited rate. Each log's first check comes at a pseudo-random
+ * time within the interval, which differs with each broker start. That spreads the load, and a
+ * broker that restarts often does not always miss the same logs. Damage goes to
+ * `Repairs.damageFound`. The checkpoint files of the data directory are checked once per interval
+ * too.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
@@ -48,7 +45,7 @@ export interface ScrubberDeps {
   readonly logger: Logger;
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
-  /** Whether the broker is still opening its logs after a start. Scrubbing waits until then. */
+  /** Whether the broker is still opening its logs at startup. No log is checked for damage until all are open. */
   readonly isRecovering: () => boolean;
 }
 
@@ -167,10 +164,7 @@ export class Scrubber implements BackgroundWork {
     return passes;
   }
 
-  /**
-   * Starts a scrub pass over the log, and schedules the next one. Returns undefined if the log is
-   * empty or not online.
-   */
+  /** Starts to check a log for damage, and schedules its next check. Undefined if the log is empty or offline. */
   #begin(log: PartitionLog): LogScrub | undefined {
     const passes = this.#passes.get(log);
     const nowMs = this.#deps.clock.monotonicMs();

@@ -1,6 +1,6 @@
 /**
- * The two ranges of a partition's offsets, behind one interface. A range only gets bytes: it knows
- * nothing of leases or clients.
+ * One interface for reading batches from either part of a partition: the object store or the local
+ * disk. The caller must check whether this replica may serve the read.
  *
  *     logStartOffset          localLogStartOffset          logEndOffset
  *           ├── remote: object store ──┼──── local: the disk ────┤

@@ -167,8 +167,8 @@ export class PartitionQueries {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, outcome.leaderEpoch, partition);
     if (refusal !== undefined) return refused(refusal);
-    // Also check the leader epoch in the metadata: after a leader change there, the local replica
-    // takes a few event-loop turns to stop leading.
+    // Also check the leader epoch in the cluster metadata. If that names a new leader, the local
+    // replica may still act as leader for a few event-loop turns.
     const topic = partition && this.#deps.image().topicsById.get(partition.topicId);
     const isCurrent = topic?.partitions[at.partition]?.leaderEpoch === outcome.leaderEpoch;
     if (this.#deps.readChecks.isCertain && isCurrent) return outcome;

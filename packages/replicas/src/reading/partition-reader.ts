@@ -1,7 +1,7 @@
 /**
- * Reads a partition's batches as they are stored, at leaders and followers, from the disk or the
- * object store. Reads stop at the high watermark (invariant P7), except when a coordinator loads
- * its state. An attempt has three steps:
+ * Serves reads of a partition's batches, on leaders and followers, from the disk or the object
+ * store. Reads stop at the high watermark (invariant P7), except when a coordinator loads its
+ * state. Each attempt to read has three steps:
  *
  *     1. May this replica answer?   `ReadChecks`, and again after any wait
  *     2. Where are the bytes?       at a follower near the client, or in the remote or the local range

@@ -1,8 +1,8 @@
 /**
  * Decides whether this replica may answer a read (invariants P7 and P8). A leader must have been
- * confirmed recently by the controller or its followers: see `Lease`. To report the latest offset,
- * an offset out of range or a diverging epoch, it must also be certain that no other leader was
- * elected. A follower never reports those, and only returns records: see `follower-reads.ts`.
+ * confirmed recently by the controller or by its followers. Some answers would be wrong if a newer
+ * leader existed: the latest offset, OFFSET_OUT_OF_RANGE and a diverging epoch. Only a leader that
+ * cannot have been replaced gives those (see `lease.ts`); a follower never does.
  */
 import { Loading } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
@@ -52,7 +52,7 @@ export class ReadChecks {
     return this.leaderRefusal(at, options.leaderEpoch, partition);
   }
 
-  /** Why this broker cannot serve the partition as its leader now. */
+  /** Returns the error for the client if this broker may not serve the partition as its leader, else undefined. */
   leaderRefusal(
     at: PartitionAddress,
     leaderEpoch: number,
@@ -111,8 +111,8 @@ export class ReadChecks {
     const { logStartOffset, logEndOffset, name } = partition;
     if (offset >= logStartOffset && offset <= logEndOffset) return;
     if (!this.isCertain || !partition.knowsLatest) {
-      // Ask the controller to confirm this broker, so that the client's retry gets a definite
-      // answer.
+      // Ask the controller in the background whether this broker still leads. When the client
+      // retries, the broker can then tell whether the offset really is out of range.
       void this.#deps.lease.untilCertain();
       const message =
         `this broker has no offset ${offset} of ${name}, but its log may be outdated: it has just become ` +
@@ -144,7 +144,7 @@ export class ReadChecks {
 
   #assertCertain({ name }: Partition): void {
     if (this.isCertain) return;
-    // Renew the lease for the client's next attempt.
+    // Contact the controller in the background, so that leadership is confirmed for the retry.
     void this.#deps.lease.untilCertain();
     const message = `this broker cannot confirm that it still leads ${name}: try again shortly`;
     throw new ApiError('OFFSET_NOT_AVAILABLE', message);

@@ -22,9 +22,9 @@ export interface EpochCallsDeps {
 }
 
 /**
- * The route on which a leader asks whether this broker still follows its leader epoch. Only a
- * running follower confirms that. Metadata alone is not enough: after a restart it may be stale,
- * whereas followers start only once it is current.
+ * The RPC with which a leader asks whether this broker still follows it in a given leader epoch.
+ * The answer is yes only if the replica is running as a follower of that epoch. A matching epoch in
+ * this broker's metadata is not enough, because just after a restart that metadata may be stale.
  */
 export function epochsRoute(
   { clusterId, localId, table, image }: EpochCallsDeps,

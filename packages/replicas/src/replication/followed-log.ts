@@ -1,6 +1,6 @@
 /**
- * Keeps one follower's log equal to its leader's: gives the leader's messages to the
- * `FollowerReplica`, and appends, truncates and subscribes as that decides.
+ * Replicates one partition on a follower. It passes the leader's messages to the state machine
+ * `FollowerReplica`, and carries out the resulting appends, truncations and subscriptions.
  */
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
@@ -55,7 +55,7 @@ export class FollowedLog {
   #isDiskFull = false;
   /** The last batches were damaged, and this was logged. */
   #gotDamage = false;
-  /** Parts of the leader's messages that wait until the log is ready to append them. */
+  /** Data from the leader that is buffered until the log can append, for example until its files are created. */
   #held: LeaderPart[] | undefined;
 
   constructor(partition: Partition, role: FollowerRole, link: Link) {
@@ -93,7 +93,8 @@ export class FollowedLog {
   /** Checks that a long-idle log's files are still intact, before its end offset is reported to the leader. */
   #checkFiles(): void {
     const { partition, role } = this;
-    // Look the partition up again afterwards: a leader change may have replaced this object.
+    // Afterwards, notify the partition's current `FollowedLog`: a leader change may replace this
+    // one.
     partition.log.make().then(
       () => this.#link.find(partition)?.synced(),
       (error: unknown) => {
@@ -125,9 +126,9 @@ export class FollowedLog {
   }
 
   /**
-   * Buffers what the leader has sent for a partition if its log cannot append yet, and returns true
-   * if so. That is the case while the files of a new log are created, and while the log records
-   * that it may contain gaps from the leader's compaction.
+   * Buffers data from the leader if the log cannot append it yet, and returns true if so. The log
+   * may first have to create its files, or to note on disk that the leader's batches are compacted
+   * and so may have offset gaps.
    */
   mustHold(part: LeaderPart): boolean {
     if (this.#held !== undefined) {
@@ -168,7 +169,7 @@ export class FollowedLog {
   #takeHeld(handle: number, held: readonly LeaderPart[]): void {
     this.#held = undefined;
     for (const part of held) {
-      // Check each time: handling an earlier buffered message may have ended the subscription.
+      // Skip the remaining data if handling an earlier part has ended the subscription.
       if (this.#link.byHandle(handle) === this) this.receive(part);
     }
     this.#link.outbox.giveCredit(bytesOf(held));
@@ -215,8 +216,8 @@ export class FollowedLog {
       try {
         appendFromLeader(log, part.batches, this.#link.deps.clock.wallMs(), leaderEpoch);
       } finally {
-        // The leader sends each batch's age, for producer id expiry. Drop the ages of batches that
-        // were not appended: after a leader change, other batches may get their offsets.
+        // The leader also sends how long ago the batches were written, which decides when producer
+        // ids expire. Discard that for offsets beyond the log end, which other batches may yet get.
         if (part.ages.length > 0) log.producers.history?.truncateTo(log.logEndOffset);
       }
       partition.groupCommit.request();
@@ -254,8 +255,9 @@ export class FollowedLog {
   }
 
   /**
-   * Carries out an effect of the `FollowerReplica`. `producers` is the leader's producer snapshot,
-   * for a log that must restart at the leader's log start.
+   * Performs an action that the follower's state machine has asked for, such as a truncation.
+   * `producers` is the leader's producer state, needed if the log is emptied to begin at the
+   * leader's log start.
    */
   perform(effect: FollowerEffect, producers?: Uint8Array): void {
     const { partition, role } = this;

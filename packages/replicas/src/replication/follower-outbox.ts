@@ -164,8 +164,8 @@ export class FollowerOutbox {
     this.#credit = 0;
     const { clock, latency } = this.#deps;
     const strainPercent = this.#isPaced ? Math.ceil(100 * latency.strain(clock.monotonicMs())) : 0;
-    // A partition may be in both `unsubscribe` and `positions`: the leader handles `unsubscribe`
-    // first.
+    // One message may both unsubscribe from a partition and subscribe to it again. That works
+    // because the leader handles `unsubscribe` first.
     stream.send(
       followerMessage({
         positions: positions.splice(0, POSITIONS_MAX),

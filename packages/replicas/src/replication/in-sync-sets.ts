@@ -77,7 +77,7 @@ export class InSyncSets {
     }
   }
 
-  /** The image has changed, and this broker still leads the partition under the same epoch. */
+  /** Applies a metadata change, such as a new ISR, to a partition that this broker still leads in the same epoch. */
   applyState(partition: Partition, state: PartitionState, minIsr: number, racks: RackRule): void {
     const role = defined(partition.leader, `leadership of ${partition.name}`);
     const before = role.replica.isr;
@@ -137,9 +137,9 @@ export class InSyncSets {
   }
 
   /**
-   * Returns a broker's epoch and whether it is fenced. Both come from the current metadata, because
-   * invariant P4 lets a follower join the ISR only if that shows it as unfenced. For the local
-   * broker, its own knowledge of its state is used instead.
+   * Returns the facts that decide whether a broker may be in the ISR, such as its epoch and whether
+   * it is fenced. They come from the cluster metadata, except that this broker never counts itself
+   * as fenced.
    */
   #brokerView(id: BrokerId, sparesDegraded: boolean): BrokerView | undefined {
     const broker = this.#deps.image().brokers.get(id);

@@ -5,9 +5,9 @@
  *     proposed ──> queued ──> sent ──accepted, refused──> settled
  *                    ↑          └──unknown──> sent again after a delay, while still pending
  *
- * A refusal answers one request only. If an earlier request with the same proposal was not
- * answered, it may still reach a controller. Then the refused proposal stays in doubt until the
- * partition epoch changes.
+ * Even a refused proposal may still take effect, if an earlier attempt to send it got no answer and
+ * reaches the controller late. Its outcome then counts as unknown until the partition epoch
+ * changes.
  *
  * A leader whose disk is full *resigns* the same way: it proposes the in-sync set without itself,
  * and the controller elects another member.
@@ -216,17 +216,17 @@ function meaningOf(outcome: PartitionOutcome, item: Item): IsrOutcome {
         isr: outcome.isr as BrokerId[],
         elr: outcome.elr as BrokerId[],
       };
-    // The controller reports these errors only if the proposal's epochs are current. So no earlier
-    // copy of the proposal was applied, which would have raised the partition epoch. Such a copy
-    // may still be in transit, though.
+    // The controller returns these errors only if the partition epoch is unchanged, so it has not
+    // applied the ISR change. But if an earlier attempt got no answer, that attempt may still
+    // arrive and succeed, so the outcome stays open.
     case 'INELIGIBLE_REPLICA':
     case 'INVALID_REQUEST': {
       const inDoubt = item.kind === 'proposal' && item.inDoubt;
       return { kind: inDoubt ? 'doubtful' : 'refused' };
     }
     default:
-      // The request was based on outdated partition state. An ISR change stays pending until a
-      // metadata update shows the new state, whereas a resignation is simply dropped.
+      // The request was based on outdated partition state. Keep an ISR change pending until the
+      // metadata shows the new state. A request to give up the leadership is just dropped.
       return item.kind === 'resignation' ? { kind: 'refused' } : { kind: 'unknown' };
   }
 }

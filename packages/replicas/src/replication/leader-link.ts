@@ -1,6 +1,6 @@
 /**
- * The follower's end of the replication stream to one leader, for all partitions that this broker
- * follows there. Each has a `FollowedLog`, and all answer through one `FollowerOutbox`.
+ * A follower's replication stream to one leader, shared by all partitions that it replicates from
+ * that broker. Each partition has a `FollowedLog`; `FollowerOutbox` batches their acknowledgements.
  *
  *     down ──(a partition to follow)──> up ──(break)──> waiting ──(at once, then with backoff)──> up
  *
@@ -66,7 +66,7 @@ export class LeaderLink {
   readonly outbox: FollowerOutbox;
   readonly #followed = new Map<Partition, FollowedLog>();
   readonly #byHandle = new Map<number, FollowedLog>();
-  /** The subscriptions that may have to be repeated, because they are refused or not answered yet. */
+  /** The partitions whose subscription the leader has refused or not answered yet, so that it may need a retry. */
   readonly #unanswered = new Set<FollowedLog>();
   readonly #arrival = new ArrivalWatch();
   #brokerEpoch: BrokerEpoch;
@@ -122,7 +122,7 @@ export class LeaderLink {
     if (had !== undefined) this.leave(had);
   }
 
-  /** Tells the leader not to wait for this replica any longer. */
+  /** Unsubscribes from the partition, so that the leader stops waiting for this follower's acknowledgements. */
   leave({ partition, handle }: FollowedLog): void {
     if (handle === 0 || this.#stream === undefined) return;
     this.#byHandle.delete(handle);
@@ -225,7 +225,7 @@ export class LeaderLink {
     this.#attachSome(stream, this.#followed.values());
   }
 
-  /** Subscribes to the partitions in `rest` over several turns, as long as `stream` is up. */
+  /** Subscribes to the partitions in `rest`, yielding to the event loop at times. Stops if `stream` breaks. */
   #attachSome(
     stream: MessageStream<FollowerMessage>,
     rest: Iterator<FollowedLog, undefined>,

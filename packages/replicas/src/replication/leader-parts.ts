@@ -14,14 +14,14 @@ export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
     (part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
       part.markersRemovedBelow <= log.compaction.markersRemovedBelow));
 
-/** Whether the leader may have removed the marker of a transaction that is open in this log. */
+/** Whether the leader's compaction may have removed a transaction marker that this follower is still waiting for. */
 export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
   log.logEndOffset < part.markersRemovedBelow && log.transactions.open.size > 0;
 
 /**
- * Whether this follower's log may have a key whose tombstone the leader has already compacted away.
- * Compaction waits for out-of-sync replicas, but not for former ones. So this can happen if a
- * partition is reassigned back to a broker that still has its old log.
+ * Whether this follower may hold a value whose tombstone the leader has already compacted away.
+ * Leaders keep tombstones until all replicas are in sync, but do not wait for former replicas. So
+ * this can happen if a partition is reassigned back to a broker that still has its old log.
  */
 export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean =>
   log.logEndOffset < part.gapsBelow && log.logEndOffset > log.localLogStartOffset;

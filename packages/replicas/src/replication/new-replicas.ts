@@ -109,7 +109,7 @@ export class NewReplicas {
     if (image === this.#image) return this.#copies;
     this.#image = image;
     const { copies, shares } = copiesLedBy(image, localId, throttleOf);
-    // Reuse the token buckets, so that each keeps its debt when its rate changes.
+    // Reuse the throttles' token buckets, so that a metadata change does not reset them.
     const earlier = this.#budgets;
     this.#budgets = new Map();
     this.#copies = new Map();

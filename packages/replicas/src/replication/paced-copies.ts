@@ -1,6 +1,6 @@
 /**
- * Throttles the replicas that reassignments add to one follower broker, at the rate that `CopyPace`
- * sets. They queue here, round-robin, before each chunk of the log that is read for them.
+ * Throttles the data that this leader sends to one broker for replicas that reassignments add
+ * there. These replicas take turns, one log read at a time, at the rate that `CopyPace` computes.
  *
  * A replica is throttled only while it lacks committed records. Such a replica cannot be in the
  * ISR, so the throttle never delays an acknowledgement to a producer.
@@ -21,9 +21,9 @@ import type { PartitionMetrics } from '../partition-metrics.ts';
  */
 const UNSYNCED_BYTES_MAX = 8 * 2 ** 20;
 /**
- * Slows down reassignments while ordinary followers on the same broker are catching up. The
- * throttle then acts as if this broker were overloaded by this factor (see `ClientLatency.strain`;
- * above 1 means overload).
+ * The throttle for reassignments lowers its rate when it is given a load factor above 1. It is
+ * given at least this factor while existing replicas on the target broker are catching up, so that
+ * they get the bandwidth first.
  */
 const GIVE_WAY = 2;
 
@@ -39,7 +39,7 @@ export interface PacedCopiesDeps {
   readonly limitsOf: (partition: Partition, follower: BrokerId) => readonly Budget[] | undefined;
 }
 
-/** The members of a follower's `Subscription` that pacing uses. */
+/** The state of replicating one partition to a follower, as far as the reassignment throttle needs it. */
 export interface PacedCopy {
   readonly partition: Partition;
   readonly role: LeaderRole;
@@ -58,10 +58,7 @@ export interface PacedCopy {
 }
 
 export class PacedCopies<Copy extends PacedCopy> {
-  /**
-   * How much the target broker's clients are slowed down (`ClientLatency.strain`), as it has last
-   * reported.
-   */
+  /** A measure of client latency on the receiving broker, as last reported. Above 1, reassignments slow down. */
   targetStrain = 0;
   readonly #target: BrokerId;
   readonly #deps: PacedCopiesDeps;
@@ -75,9 +72,9 @@ export class PacedCopies<Copy extends PacedCopy> {
   #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
   /**
-   * Bytes that producers append are sent to a new replica on top of its throttle. This carries the
-   * unused allowance over a restart of the copy: the allowance is the leader's `appendedBytes`
-   * minus the value stored here.
+   * A new replica may exceed its throttle by as many bytes as producers append. To keep that
+   * allowance when its copy has to restart, this stores how many of the leader's appended bytes it
+   * has already used.
    */
   readonly #madeUpFor = new WeakMap<LeaderRole, number>();
   #givesWayUntilMs = -Infinity;
@@ -91,8 +88,8 @@ export class PacedCopies<Copy extends PacedCopy> {
   }
 
   /**
-   * Adds a follower that must catch up from the leader's log. The log may be read for it at once,
-   * unless a reassignment is adding the replica: then it waits until the throttle allows a read.
+   * Schedules the next log read for a follower that is behind. If a reassignment is adding the
+   * replica, the read waits for the throttle. Otherwise it may start at once.
    */
   add(copy: Copy): void {
     const { clock, turn, limitsOf } = this.#deps;
@@ -123,10 +120,9 @@ export class PacedCopies<Copy extends PacedCopy> {
   }
 
   /**
-   * Call this when retention has deleted the records that a new replica needs next, so that its
-   * copy restarts at the log start. The restarted copy keeps the bytes by which it may exceed its
-   * throttle (`earnedBytes`). Without them, a tightly throttled copy could lose more with each
-   * restart than it had gained, and never finish.
+   * Call it when a new replica must restart at the log start, because retention has deleted the
+   * records that it needs next. This saves `earnedBytes`, its unused allowance for exceeding the
+   * throttle. Otherwise retention could overtake a tightly throttled replica again and again.
    */
   overtaken({ role, earnedBytes }: Copy): void {
     this.#madeUpFor.set(role, role.appendedBytes - earnedBytes);

@@ -103,7 +103,7 @@ export class ReplicationClient {
   #link(leaderId: BrokerId, image: ClusterImage): LeaderLink | undefined {
     let link = this.#links.get(leaderId);
     if (link !== undefined) return link;
-    // The leader is not registered in this image; a later image may have it.
+    // The metadata may lack the leader's address. The next broker update then tries again.
     const address = image.brokers.get(leaderId)?.peerAddress;
     if (address === undefined || this.#isPaused) return undefined;
     link = new LeaderLink(leaderId, address, this.#deps);

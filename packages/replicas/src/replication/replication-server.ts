@@ -1,9 +1,9 @@
 /**
- * The leader side of replication: accepts followers' streams, checks their log positions, and
- * passes on what they have synced. One stream per follower; a new one replaces the old.
+ * The leader side of replication: accepts followers' streams, checks their logs for divergence, and
+ * advances high watermarks as they acknowledge. A follower's new stream replaces its old one.
  *
- * A subscription under a leader epoch that this broker does not know yet is parked until its image
- * has caught up, so that a failover does not wait for a retry. A subscription under an older epoch
+ * A follower may learn of a new leader epoch before this broker does. Its subscription then waits
+ * for this broker's metadata, so that a failover needs no retry. A subscription with an older epoch
  * is refused.
  */
 import { ERRORS } from '@relevo/base/errors';
@@ -111,8 +111,8 @@ export class ReplicationServer {
   }
 
   /**
-   * When the follower `broker` last made progress in starting its replicas of the partitions that
-   * this broker leads. See `BrokerView`.
+   * When `broker` last began to follow a partition led here, or acknowledged a partition's first
+   * records. A recent time shows that the broker is still busy starting its replicas.
    */
   tookUpMs(broker: BrokerId): number | undefined {
     return this.#tookUpMs.get(broker);
@@ -270,7 +270,7 @@ export class ReplicationServer {
 
   #acknowledged(session: ReplicationSession, position: FollowerPosition): void {
     const subscription = session.subscription(position.handle);
-    // The subscription has ended, and the follower will soon be told.
+    // Ignore a late acknowledgement for a subscription that has ended.
     if (subscription === undefined) return;
     if (position.leaderEpoch !== subscription.leaderEpoch) return;
     if (position.syncedEndOffset > subscription.sent) {
@@ -367,9 +367,9 @@ export class ReplicationServer {
     const endsAt = partition.logEndOffset;
     const effect = partition.followerSubscribes(session.brokerId, { ...stated, hadCleanEnd });
     if (effect === 'resign') {
-      // A leader that resigns for lacking records is reported as offline, although its log works.
-      // Record that on disk, or after a restart the offline status would be taken for a disk
-      // failure.
+      // This leader resigns because the follower has more records, and the controller will list its
+      // replica as offline. Note on disk that this is expected. Otherwise, after a restart, the
+      // broker would take the offline status to mean that the log has failed.
       this.#deps.directory.noteOffline(partition.name, partition.topicId);
       this.#deps.logger.warn('another in-sync replica has more records and takes over', {
         partition: partition.name,

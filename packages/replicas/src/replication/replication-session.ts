@@ -8,9 +8,9 @@
  * The follower's flow-control credit and the transport's back-pressure limit what is sent. Replicas
  * that a reassignment adds are also throttled, by `PacedCopies`.
  *
- * High watermarks and log starts are sent with batches. Without batches they are sent alone: at once
- * to a follower that serves clients, and otherwise a little later, because after a failover the new
- * leader finds out itself what was committed.
+ * The high watermark and log start offset are sent along with batches. If there is no batch to
+ * send, a follower that serves clients gets them at once. Other followers get them a little later,
+ * which is safe because a newly elected leader works out the high watermark itself.
  */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -147,8 +147,8 @@ export class ReplicationSession {
   #parts: LeaderPart[] = [];
   #partBytes = 0;
   /**
-   * The throttled rate of reassignment traffic, in bytes per second, which the next message reports
-   * to the follower. It is 0 if that message has no such traffic. See `LeaderMessage`.
+   * The current throttle for reassignments in bytes per second, to be sent in the next message to
+   * the follower. It is 0 if that message carries no throttled batches.
    */
   #pace = 0;
   readonly #behind: Subscription[] = [];
