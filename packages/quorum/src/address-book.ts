@@ -51,7 +51,7 @@ export class AddressBook {
     return new Set(all.map(({ id }) => brokerId(id)));
   }
 
-  /** Returns whether the members have changed. */
+  /** Takes the addresses from Raft's current member list. Returns whether that list has changed. */
   update(members: Configuration, history: string): boolean {
     if (members === this.#members || members.voters.length === 0) return false;
     this.#members = members;

@@ -3,9 +3,7 @@ import type { LogIndex } from '@relevo/base/ids';
 import type { Message } from '@relevo/raft/messages';
 
 export interface ContentChecks {
-  /**
-   * What is wrong with an entry's data from another node; undefined: `onCommitted` can apply it.
-   */
+  /** Checks the payload of a Raft entry from another node. Returns an error message, or undefined if it is valid. */
   readonly validateData?: (data: Uint8Array) => string | undefined;
   /** Returns what is wrong with a snapshot's data, or undefined if `restoreSnapshot` can load it. */
   readonly validateSnapshot?: (bytes: Uint8Array, index: LogIndex) => string | undefined;

@@ -1,9 +1,8 @@
 /**
- * Records how far the log of a voter is known to be durable, in a separate file `durable-mark`. In
- * the log itself a torn tail and a lost one look the same. The mark is made durable after the
- * entries and before any message that promises them is sent, and lowered before entries are
- * removed. So the log always contains the entry named by the mark, or a snapshot covers it;
- * otherwise durable data was lost.
+ * The file `durable-mark` stores the index and term of the last fsynced Raft entry. At startup, it
+ * shows whether a short log has lost fsynced entries, or only a write that a crash interrupted. The
+ * file is updated after entries are fsynced and before they are acknowledged, and also before the
+ * log is truncated. So if neither the log nor a snapshot has that entry, durable data was lost.
  *
  * The file has two slots of one sector each, written alternately and in place. A power cut leaves a
  * sector either old or new, so an unreadable slot means damage too. A slot is magic "RLVM", version

@@ -1,5 +1,5 @@
 /**
- * Starting voters introduce themselves to each other before any of them votes.
+ * The handshake ("introduction") that Raft voters exchange at startup, before any of them votes.
  *
  * **Founding a cluster.** A voter without a log cannot tell a new cluster from one whose log it has
  * lost. So new voters only found a cluster after every configured voter has said that it is new,
@@ -9,18 +9,17 @@
  *
  *     ask all ──all are new──▶ propose the members ──all are bound to them──▶ founded: it may vote
  *
- * A voter that is bound but not founded may be bound to other members as long as it has not voted:
- * all disks that are present then confirm that nothing was committed on them.
+ * Until the cluster is founded, a voter that has not voted may still agree to a different member
+ * list. That is safe, because all voters on the new list have confirmed that they have no log.
  *
  * **Joining.** A node that is not a member introduces itself to the voters once a second, and the
  * leader adds it (`member-upkeep.ts`). A node whose messages are refused introduces itself too: the
  * receiver may have been away when it joined.
  *
- * **Older copies.** Each start of a data directory has an id, and a voter sends the ids of all its
- * starts. If a peer remembers a start that is not in the list, it replies with it, and the voter
- * exits: its directory is an older copy, which has lost votes and entries that it had promised to
- * keep. So it ignores a peer's messages until that peer has answered: it cannot form a majority
- * with a peer that knows better.
+ * **Restored backups.** A node generates an id each time it starts, and sends all these ids in the
+ * handshake. If a peer remembers an id that the list lacks, the node was restored from an old
+ * backup and has lost votes and entries, so it exits. A node ignores a peer's Raft messages until
+ * that peer has made this check.
  *
  * **Terms.** A reply contains the term of the voter. If a message has an implausibly high term, its
  * claimed sender is asked at its own address, where nobody else can answer (`term-growth.ts`).
@@ -68,9 +67,9 @@ export interface IntroducedVoter {
   /** An id chosen when the quorum was created, to detect logs of unrelated quorums. Empty if unknown. */
   history(): string;
   isMember(key: ReplicaKey): boolean;
-  /** Durably accepts a new cluster's first members. False if this voter is in a cluster or has agreed to others. */
+  /** Agrees to create a cluster with these voters, and stores that on disk. Returns false if this node refuses. */
   bind(members: readonly Member[]): Promise<boolean>;
-  /** Called when all voters have committed to these founding members, so that the cluster exists. */
+  /** Called when a new cluster has been created: all of its initial voters have agreed to this member list. */
   founded(members: readonly Member[]): void;
   term(): Term;
   /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
@@ -107,7 +106,7 @@ export interface IntroductionsOptions {
 const ANSWER_TIMEOUT_MS = 1000;
 /** A voter that is not a member introduces itself again after this time. */
 const AGAIN_MS = 1000;
-/** First and further delays of the warnings that say what this voter is waiting for. */
+/** How long a node waits to create or join a cluster before it first logs a warning with the reason. */
 const WARN_AFTER_MS = 3000;
 const REPEAT_MS = 10_000;
 const FOUNDERS_MAX = 100;
@@ -164,7 +163,7 @@ export class Introductions {
     return [route(RaftService.introduce, (request, caller) => this.#introduced(request, caller))];
   }
 
-  /** Resolves when every other voter has answered or could not be reached, or after `withinMs`. */
+  /** Sends a handshake to all other voters. Resolves when each has answered or failed, or after `withinMs`. */
   start(voter: IntroducedVoter, withinMs: number): Promise<void> {
     this.#voter = voter;
     this.#startedMs = this.#deps.clock.monotonicMs();
@@ -187,7 +186,7 @@ export class Introductions {
     return this.#peers.filter(({ answer }) => answer?.condition === 'started').map(({ id }) => id);
   }
 
-  /** Introduces this node to the voters that are new in the address book, and drops peers that are no voters. */
+  /** Starts a handshake with each newly discovered voter, and disconnects from nodes that no longer vote. */
   meetVoters(): void {
     const voters = this.#book.voters();
     const stays = ({ id, address }: Peer): boolean =>
@@ -197,7 +196,7 @@ export class Introductions {
     for (const id of voters) if (!this.#peers.some((peer) => peer.id === id)) this.ask(id);
   }
 
-  /** Sends an introduction to the node's known address, and passes the answer to the local voter. */
+  /** Starts a handshake with node `id`. If a retry is already scheduled, only `skipsBackoff` brings it forward. */
   ask(id: BrokerId, { skipsBackoff = false }: { skipsBackoff?: boolean } = {}): void {
     const address = this.#book.addressOf(id);
     const isRunning = this.#voter !== undefined && !this.#closed;
@@ -337,7 +336,7 @@ export class Introductions {
     void this.#found(voter, founders).finally(() => (this.#founding = false));
   }
 
-  /** Returns the members for a new cluster. Undefined until all configured voters have said they have no log. */
+  /** Returns a new cluster's initial voters, or undefined until each has reported that it is in no cluster yet. */
   #founders(voter: IntroducedVoter): readonly Member[] | undefined {
     const { voters, nodeId } = this.#options;
     const members: Member[] = [];
@@ -456,7 +455,7 @@ export class Introductions {
 
   // ------------------------------------------------------------------------------------ what is waited for
 
-  /** Warns when the reason for waiting changes, and repeats it now and then. */
+  /** After `waitMs`, starts to log periodically why this node has not yet created or joined a cluster. */
   #complainAfter(waitMs: number): void {
     this.#complaint = this.#deps.timers.after(waitMs, () => {
       this.#complain();

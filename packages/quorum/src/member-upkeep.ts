@@ -1,15 +1,15 @@
 /**
- * The leader keeps the members in line with the nodes that run, and with who should vote: the
- * configured voters and those that are `returning`, unless they were `removed` (see `Intents`).
+ * The Raft leader adds, promotes and removes quorum members automatically. A node should vote if it
+ * is a configured voter or a voter whose disk is being replaced, unless its vote was taken away.
  *
  *     no member ──introduces itself──▶ learner ──should vote, caught up──▶ voter
  *         ▲                             │    ▲                              │
  *         └──silent, should not vote────┘    └───────────removed────────────┘
  *
- * A learner that should not vote is an observer. A member that comes back with an empty disk has a
- * new identity (invariant K5): the leader removes the old one, and the new one begins at the left.
- * It waits a little first, because the directory may just not have been mounted, and never removes
- * a disk that answers.
+ * A learner that should not vote is an observer. A member that restarts with an empty disk counts
+ * as a different node (invariant K5): the leader removes the old member, and adds the new one as a
+ * learner. The leader first waits a little, because the disk may just not have been mounted, and
+ * does not remove the old member while that still answers.
  *
  * Each step only depends on the current configuration, so a new leader continues where the last
  * one stopped.
@@ -36,7 +36,7 @@ const DEFAULT_DELAY_MS = 3000;
 export const VOTER_TIMEOUT_MS = 2500;
 /** A non-voting member is removed from the quorum after this long without a message. It can rejoin later. */
 const OBSERVER_GONE_MS = 30_000;
-/** The interval between checks, also after a failed step. */
+/** The minimum interval between the leader's attempts to change the members of the quorum. */
 const PACE_MS = 200;
 /** How many removed voters `Intents.removed` remembers. The oldest are dropped first. */
 const REMOVED_MAX = 1000;
@@ -48,7 +48,10 @@ interface Newcomer {
   lastMs: number;
 }
 
-/** Returns the intents with `id` moved to the list named `intent`, or removed from all lists if none is named. */
+/**
+ * `Intents` has three lists of node ids that decide who should vote. Returns a copy in which `id`
+ * is only in the list named `intent`, or in no list if `intent` is omitted.
+ */
 export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents): Intents {
   const list = (name: keyof Intents): BrokerId[] => [
     ...(before[name] ?? []).filter((other) => other !== id),
@@ -62,8 +65,8 @@ export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents
 }
 
 /**
- * Builds the change that makes a learner a voter. `vacant` lists removed voters that await a
- * replacement. Unless the learner is getting its own vote back, it replaces the first of them.
+ * Builds the change that makes a Raft learner a voter. Unless the node is regaining its own vote,
+ * it succeeds the first of the decommissioned voters that await a replacement (`before.vacant`).
  */
 export function promotion(before: Intents, id: BrokerId): MembershipChange {
   const { returning, vacant = [] } = before;
@@ -91,7 +94,7 @@ export class MemberUpkeep {
     this.#options = options;
   }
 
-  /** Handles a node's handshake on the leader. Queues the node to be added if it, its disk or address is new. */
+  /** Handles a handshake on the leader. Queues a membership change if the node is new, or has a new disk or address. */
   heard(from: Member, configuration: Configuration, nowMs: number): void {
     const configured = this.#options.voters.find(({ id }) => id === from.id);
     const present = findMember(configuration, from.id)?.member;
@@ -185,7 +188,8 @@ export class MemberUpkeep {
       this.#turn = 0;
       this.#logger.info('members of the quorum changed', { peer, step: change.kind });
     } catch (error) {
-      // Usually a learner is too far behind to be promoted. Try the other due changes first.
+      // The change failed, usually because a learner lags too far to become a voter. Try a
+      // different pending change next, so that this one does not block the others.
       this.#turn++;
       const facts = { peer, step: change.kind, error: messageOf(error) };
       this.#logger.debug('a change of the quorum members must wait', facts);

@@ -34,7 +34,7 @@ export interface PeerLinkOptions {
   readonly peer: BrokerId;
   readonly address: string;
   readonly clusterId: string;
-  /** The stream broke; messages on it may be lost. */
+  /** Called when the stream to the peer has broken, so that messages already sent may be lost. */
   readonly onBroken: () => void;
   /** The peer refuses our messages, perhaps because it does not know this node yet. */
   readonly onRefused: () => void;
@@ -170,7 +170,7 @@ export class PeerLink {
     if (!this.#closed) onBroken();
   }
 
-  /** The connection may be dead without an error: open a new stream. */
+  /** Cancels the stream to a peer that has stopped answering, so that the next message opens a new stream. */
   #giveUpMute(nowMs: number): void {
     this.#unansweredSinceMs = nowMs;
     const stream = this.#stream;

@@ -93,7 +93,7 @@ export function isReadable(read: () => unknown): boolean {
   }
 }
 
-/** The disk is full: no data is in doubt, and a retry may work. */
+/** Whether the error means that the disk is full. Unlike after other disk errors, the write can be retried. */
 export const isFull = (error: unknown): boolean =>
   (error instanceof LogError && error.kind === 'diskFull') ||
   (error instanceof DiskError && error.code === 'FULL');
@@ -167,10 +167,7 @@ export const writeStateNow = (
 ): void =>
   replaceFileNow(deps.disk, statePath(directory), encodeState(owner, identity, state, deps.crc32c));
 
-/**
- * Undefined if there is no state. Throws a LogError: `corrupt`, or `foreign` if it belongs to
- * another node.
- */
+/** Reads the file `quorum-state`, if it exists. Throws a LogError if it is damaged or belongs to another node. */
 export function readState(
   deps: QuorumFilesDeps,
   { owner, directory }: StateFile,
@@ -311,7 +308,7 @@ export function readNewestCheckpoint(
   }
 }
 
-/** Throws a RangeError, SyntaxError or BytesError. */
+/** Decodes a Raft snapshot file. Throws a RangeError, SyntaxError or BytesError if the file is damaged. */
 export function decodeCheckpointFile(bytes: Uint8Array, crc32c: Crc32c): Snapshot {
   const reader = new ByteReader(bytes);
   if (reader.uint32() !== MAGIC) throw new RangeError('it is not a snapshot');

@@ -34,7 +34,7 @@ export class MalformedMessage extends Error {
 export const ENTRY_KINDS: readonly EntryKind[] = ['data', 'configuration', 'leaderStart'];
 
 export type WireBody = Exclude<RaftMessageBody, { readonly case: undefined }>;
-/** Everything except snapshots, which are sent in pieces. */
+/** The body of any Raft message other than a snapshot. Only snapshots are split into several network messages. */
 export type WholeBody = Exclude<MessageBody, InstallSnapshot>;
 
 export const envelopeToWire = (

@@ -1,6 +1,6 @@
 /**
  * Checks the Raft files in the background, because damage would otherwise go unnoticed until a
- * restart. A running voter has their content in memory, so it repairs them without its peers:
+ * restart. A damaged file is repaired from the state in memory, without help from other nodes:
  *
  *     hard state, durable mark, snapshot    written again
  *     a segment of the log                  sealed; deleted when a new snapshot covers it
@@ -16,7 +16,7 @@ import type { QuorumScrubOptions } from './quorum-types.ts';
 import type { Snapshots } from './snapshots.ts';
 
 const PIECE_BYTES = 128 * 1024;
-/** Damaged Raft log segments are deleted once a snapshot includes their entries. This is the polling interval. */
+/** How often to check whether a snapshot has made a damaged Raft log segment obsolete, so that it can be deleted. */
 const COVER_CHECK_MS = 100;
 /** Bounds for the pause between two checks of the Raft files. The upper bound avoids a timer overflow. */
 const INTERVAL_MIN_MS = 250;

@@ -1,12 +1,11 @@
 /**
- * The files of a voter, in `DATA/quorum`: its identity and hard state, the newest snapshot, the log
- * after it as an ordinary partition log, and how far that log is durable.
+ * Stores a voter's Raft state in `DATA/quorum`: its identity, term and vote, the newest snapshot,
+ * and the log, which is an ordinary partition log.
  *
- * Damage is detected at the start. Nothing is repaired then, and a damaged log never votes (invariant
- * L6). These checks distinguish damage from a crash: every file has a CRC; the log contains the
- * entry that the durable mark names, starts no later than right after the snapshot, and has no term
- * that the hard state has not reached; a failed write has left a note. `voter-directory.ts` handles
- * damaged voters. `quorum-scrubber.ts` finds and repairs damage while the voter runs.
+ * Opening fails if the files are damaged, so that such a node never votes (invariant L6). Damage
+ * means a wrong CRC, a missing fsynced entry (see `durable-mark.ts`), a gap between the snapshot
+ * and the log, an entry with a higher term than the stored one, or a recorded write failure.
+ * `voter-directory.ts` handles that case. `quorum-scrubber.ts` repairs damage while the voter runs.
  */
 import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -49,7 +48,7 @@ import type { FoundState, StateOwner, VoterIdentity } from './quorum-files.ts';
 
 const MIB = 2 ** 20;
 const READ_BYTES = 4 * MIB;
-/** Small segments, because the log is only trimmed by whole segments. */
+/** The Raft log uses small segments, because a snapshot can only free disk space by deleting whole segments. */
 const LOG_CONFIG: LogConfig = {
   ...DEFAULT_LOG_CONFIG,
   segmentBytes: 4 * MIB,
@@ -103,7 +102,7 @@ export class QuorumStorage {
   #hardState: HardState;
   /** The newest durable snapshot. The log may lack the entries that it covers. */
   #snapshot: Snapshot | undefined;
-  /** Set while a write is running, and after one has failed. The `durable-mark` file is not repaired then. */
+  /** True during a write of Raft state, and after a failed one. It postpones repairs of the file `durable-mark`. */
   #isWriting = false;
   #isMarkDamaged = false;
   #stateWrites: Promise<void> = Promise.resolve();
@@ -196,7 +195,7 @@ export class QuorumStorage {
     old.close();
   }
 
-  /** Changes the identity in memory. It becomes durable with the next hard state, or with `writeIdentity`. */
+  /** Changes the voter's identity in memory. `writeIdentity`, or the next write of Raft's term and vote, saves it. */
   changeIdentity(change: Partial<Omit<VoterIdentity, 'directoryId'>>): void {
     this.#identity = { ...this.#identity, ...change };
   }
@@ -206,9 +205,9 @@ export class QuorumStorage {
   }
 
   /**
-   * Writes the Readies, in order; everything is durable when this resolves. Must not be called
-   * again before that. If the disk was full, it may be retried with the same Readies. After any
-   * other failure the storage accepts nothing more, and the next start will notice.
+   * Writes and fsyncs the Raft core's output (`Ready` objects), in order. Calls must not overlap.
+   * If the disk was full, the same call may be retried. Any other failure is final, and is recorded
+   * on disk so that the next startup treats the files as damaged.
    */
   async write(readies: readonly Ready[]): Promise<void> {
     try {
@@ -226,7 +225,8 @@ export class QuorumStorage {
     try {
       await this.#durable.noteFailure();
     } catch (error) {
-      // Only log this. After a restart, `durable-mark` still reveals if synced entries are missing.
+      // The disk cannot even record that a write has failed. Logging that is enough, because the
+      // next startup still checks whether any fsynced entries are missing.
       const facts = { directory: this.#options.directory, why: messageOf(error) };
       this.#deps.logger.error(
         'could not record in failed-logs that the metadata log has failed',
@@ -297,7 +297,7 @@ export class QuorumStorage {
     return toTerm(defined(epoch, `the term of entry ${index}`).epoch);
   }
 
-  /** Durable when this resolves. Removes older snapshots. */
+  /** Writes the snapshot to disk durably, and then deletes the older snapshot files. */
   async saveSnapshot(snapshot: Snapshot): Promise<void> {
     const { directory } = this.#options;
     const { disk } = this.#deps;
@@ -312,8 +312,9 @@ export class QuorumStorage {
   /** Removes the segments that a durable snapshot up to `index` covers completely. */
   trim(index: LogIndex): void {
     if (this.#log.state !== 'online' || index + 1 > this.#log.logEndOffset) return;
-    // Keep the log start at a segment boundary. The background check for damage begins at the log
-    // start, and must cover all that a restart reads, which is the whole first segment.
+    // Move the log start offset only to a segment boundary. The background check for damage skips
+    // entries below the log start, but a restart reads whole segments and would fail on damage
+    // there.
     const first = this.#log.segments.findLast(({ baseOffset }) => baseOffset <= index + 1);
     if (first !== undefined) this.#log.deleteRecordsBefore(first.baseOffset);
     this.#log.applyRetention(this.#deps.clock.wallMs(), this.#log.logEndOffset);
@@ -371,8 +372,9 @@ async function openStorage(
     const durable = isCurrent
       ? DurableMark.reopen(deps, directory, mark)
       : DurableMark.make(deps, directory, { ...NO_MARK, ...idOf(last) });
-    // Empty the log only after updating `durable-mark`. In the other order, a crash in between
-    // would leave that file naming a removed entry, which looks like data loss.
+    // The file `durable-mark` names the last fsynced entry, so it had to be updated before the log
+    // is emptied. Otherwise, after a crash, it could name a removed entry, which looks like data
+    // loss.
     if (isReplaced) log.truncateFullyAndStartAt(offsetOf(last.index + 1));
     if (found.isOld || acceptLoss) {
       writeStateNow(deps, { owner: options, directory }, identity, hardState);
@@ -493,7 +495,8 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
       deps,
     );
   } catch (error) {
-    // The directory is known to belong to this node, so a wrong topic id (`foreign`) is damage too.
+    // `foreign` means that the log has an unexpected topic id. The file `quorum-state` has already
+    // shown that the directory belongs to this node, so that id must be corrupt.
     if (error instanceof LogError && (error.kind === 'corrupt' || error.kind === 'foreign')) {
       throw damaged(directory, withoutAdvice(error), error);
     }

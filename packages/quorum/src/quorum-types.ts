@@ -38,8 +38,8 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
   /** Encodes the state as it is at the time of the call. A large state may take several event loop turns. */
   readonly takeSnapshot: () => Uint8Array | Promise<Uint8Array>;
   /**
-   * Whether the state machine is already past `index`, because it has fetched entries directly from
-   * another node instead of waiting for the local log. Default: never.
+   * Whether the state machine has already applied entries after `index`. That can happen if it also
+   * fetches committed entries from another node, bypassing the local Raft log. Default: never.
    */
   readonly isAheadOf?: (index: LogIndex) => boolean;
   /** Reports for how long the current disk write has been running (0 if none). Called for each Raft message. */
@@ -47,7 +47,7 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
   readonly onLeadership: (leadership: QuorumLeadership) => void;
   /** The quorum has stopped because of a disk error or a bug. The process should exit. */
   readonly onFailure?: (error: unknown) => void;
-  /** Voter addresses that the node stores outside the Raft log and its configuration. Default: none. */
+  /** Remembers the voters' addresses. It is consulted if neither the settings nor the Raft log have an address. */
   readonly known?: VoterAddresses;
   /** Whether all nodes run a release that supports permanent non-voting members. Default: false. */
   readonly hasObservers?: () => boolean;
@@ -56,17 +56,17 @@ export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Por
 export interface RaftDriverOptions {
   readonly nodeId: BrokerId;
   readonly clusterId: string;
-  /** The id of the data directory. Together with the node id, it identifies a new voter. */
+  /** The id of the data directory. A voter is identified by this and its node id, so a replaced disk is noticed. */
   readonly directoryId: Uuid;
   /** The data directory; the quorum uses `quorum` in it. */
   readonly directory: string;
-  /** The founders of a new cluster; later the log defines the members. */
+  /** The initial voters of a new cluster. Once the cluster exists, the Raft log says who its members are. */
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   /** host:port of this node, if it is not among `voters`. */
   readonly address?: string;
   /** The cluster exists, so this node does not found one even if it is among `voters`. Default: false. */
   readonly joins?: boolean;
-  /** The ids of the node's starts on this data directory, oldest first, up to the current one. Default: unknown. */
+  /** One id for each time that the node was started with this data directory, oldest first, including this run. */
   readonly incarnations?: readonly string[];
   /**
    * Makes this node the only voter, keeping any log that it has. Operators set it when the other
@@ -89,7 +89,7 @@ export interface RaftDriverOptions {
   readonly snapshotEntries?: number;
   /** A snapshot is also taken after this many bytes of entries. Default: the last one's size, at least 2 MiB. */
   readonly snapshotBytes?: number;
-  /** A voter that comes back with another disk is replaced after this time. Default: 3,000. */
+  /** How long the leader waits before it re-adds a voter that has restarted with an empty disk. Default: 3,000. */
   readonly wipedVoterDelayMs?: number;
   /** Settings for checking the voter's files in the background. Default: they are only checked at the start. */
   readonly scrub?: QuorumScrubOptions;
@@ -147,7 +147,7 @@ const DEFAULT_HEARTBEAT_MS = 100;
 /** The most bytes of Raft entries to send or apply at a time: enough to change about 6,000 partitions. */
 export const SLICE_BYTES: number = 256 * 2 ** 10;
 
-/** Options for the Raft core; the rest keeps its defaults. */
+/** Derives the Raft core's timeouts and size limits from the driver's options. */
 export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
   const minMs = options.electionTimeoutMs ?? DEFAULT_ELECTION_MS;
   return {
@@ -161,8 +161,8 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
 }
 
 /**
- * Returns by how much an overloaded node multiplies its election timeout. The wanted `factor` is
- * reduced if the configured timeout is above the default, or a split vote could cost minutes.
+ * An overloaded node multiplies its election timeout by `factor`. Returns a smaller factor if the
+ * configured timeout is already above the default, so that an election cannot take minutes.
  */
 export function timeoutFactorFor(options: RaftDriverOptions, factor: number): number {
   const share = DEFAULT_ELECTION_MS / (options.electionTimeoutMs ?? DEFAULT_ELECTION_MS);
@@ -184,7 +184,7 @@ export function shownMembers(
 /** Where the node keeps the addresses of the voters. */
 export interface VoterAddresses {
   voters(): QuorumMembers['voters'];
-  /** The known voters, plus the nodes that other nodes have reported as voters. */
+  /** The result of `voters()`, plus any further nodes that a peer has reported to be voters. */
   candidates(): QuorumMembers['voters'];
   learn(members: QuorumMembers): void;
 }

@@ -1,7 +1,7 @@
 /**
- * A voter of the metadata quorum. It connects the Raft core of `@relevo/raft` to the disk, to the
- * streams between the controllers, and to the state machine (the controller). All decisions are
- * made in the core:
+ * Runs one voter of the metadata quorum. The Raft core (`@relevo/raft`) makes all decisions, but
+ * does no I/O. This class feeds it events, and carries out its output (`Ready` objects) on the
+ * disk, the network and the controller's state machine:
  *
  *     stream, timer, call ──▶ core ──Ready──▶ send, apply, write ──durable──▶ core, send the rest
  */
@@ -48,9 +48,9 @@ import { TermGrowth } from './term-growth.ts';
 import { Voter, openVoter } from './voter.ts';
 import { WaitingCalls } from './waiting-calls.ts';
 
-/** If a write takes longer than this, the disk hangs and the leader hands over. */
+/** If a disk write takes longer than this, the Raft leader transfers its leadership to another voter. */
 const DISK_STALL_MS = 1500;
-/** How long after the core's timeout a leadership transfer is reported as failed. */
+/** A leadership transfer is reported as failed this long after Raft's own timeout for the transfer. */
 const TRANSFER_GRACE_MS = 100;
 const NO_DATA = new Uint8Array(0);
 /** How long a starting voter waits for its peers to check that it was not restored from an old backup. */
@@ -92,7 +92,7 @@ export class RaftDriver {
   #membersAreCommitted = false;
   #appliedIndex: LogIndex = logIndex(0);
   #context = 0;
-  /** The read barrier whose confirmation round has not started yet. New callers share it. */
+  /** The promise that concurrent `readBarrier` calls share, until the heartbeats to confirm leadership are sent. */
   #barrier: Promise<void> | undefined;
   #timer: { readonly handle: TimerHandle; readonly dueMs: number } | undefined;
   #pumpScheduled = false;
@@ -140,9 +140,8 @@ export class RaftDriver {
   }
 
   /**
-   * Reads the state from the disk, introduces itself to the other voters, and takes part in the
-   * quorum. Rejects with a LogError if the only voter of a cluster is damaged, or if the directory
-   * belongs to another node, and with an ApiError if it may not start. It does not vote then.
+   * Loads the Raft state from disk, contacts the other voters, and joins the quorum. Rejects if the
+   * files belong to another node, or if they are damaged and the cluster has no other voter.
    */
   async start(): Promise<void> {
     assert(this.#state === 'new', 'a quorum is started once', { state: this.#state });
@@ -327,7 +326,8 @@ export class RaftDriver {
 
   status(): QuorumStatus {
     const status = this.#core?.status();
-    // `#reported` is updated asynchronously, so ignore its leader if it is from an older term.
+    // `#reported` is the leadership last passed to `onLeadership`. It can lag behind the Raft core,
+    // so use its leader only if the term is still the same.
     const leaderId = this.#reported?.term === status?.term ? this.#reported?.leaderId : undefined;
     const nowMs = this.#nowMs();
     return {
@@ -374,8 +374,8 @@ export class RaftDriver {
 
   #receive(message: Message): void {
     this.#peers.heard(message.from.id);
-    // Ignore a peer until it has confirmed that this node was not restored from an old backup. A
-    // leader need not wait for that, because the majority that elected it has already confirmed it.
+    // Ignore a peer's messages until the peer has checked that this node was not restored from an
+    // old backup. A leader skips this, because the voters that elected it have made that check.
     if (this.#soft?.role !== 'leader' && !this.#introductions.isAcceptedBy(message.from.id)) return;
     this.#with((core, nowMs) => {
       this.#deps.onWriting?.(this.#writer?.stalledForMs() ?? 0);

@@ -81,7 +81,8 @@ export class ReadyWriter {
   }
 
   #durable(ready: Ready): void {
-    // Appear busy during the callback. If it calls `add`, that must not overtake earlier writes.
+    // Mark the writer as busy while `onDurable` runs. Any Raft output that this callback adds is
+    // then queued, and cannot be reported as durable ahead of earlier output.
     this.#writingSinceMs = this.#deps.clock.monotonicMs();
     this.#events.onDurable(ready);
     this.#writingSinceMs = undefined;

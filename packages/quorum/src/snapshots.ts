@@ -80,8 +80,8 @@ export class Snapshots {
 
   #createSnapshot(index: LogIndex): void {
     const { core, takeSnapshot, isAheadOf } = this.#deps;
-    // Postpone the snapshot if the state machine already has entries after `index` from another
-    // node.
+    // Postpone the snapshot if it would contain more than the entries up to `index`. That happens
+    // when the state machine has fetched later entries directly from another node.
     if (isAheadOf?.(index) === true) return;
     const metadata = core.snapshotMetadata(index);
     if (metadata === undefined) return;

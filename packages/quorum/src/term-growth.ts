@@ -1,14 +1,11 @@
 /**
- * Limits how fast messages may raise the term. Terms never decrease, and there are only 2^31 of
- * them: anybody who could raise them at will could disable the quorum for good, because a restart
- * keeps the term. An election raises the term by one. So messages may raise it by
+ * Limits how fast incoming messages may raise the Raft term. There are only 2^31 terms, and they
+ * never decrease, so a forged message with a huge term could disable the quorum permanently.
  *
- *     10,000 terms initially, which is also the maximum, plus 10 more each second
- *
- * and further if the sender itself confirms the term. A voter that was away while the others held
- * more elections refuses the first message, asks its sender at the sender's own address, and
- * accepts the next one. A caller that only pretends to be a voter cannot answer there. At 10 per
- * second the terms last for seven years, with a log line each minute.
+ * The limit is a token bucket that holds 10,000 terms and gains 10 per second. At that rate the
+ * terms last for seven years. A message over the limit is refused, and this node asks the claimed
+ * sender for its term, at its known address, where an impostor cannot answer. Terms up to the
+ * answer are then accepted, so a voter that has missed many elections can still catch up.
  */
 import type { BrokerId, Term } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
@@ -50,10 +47,7 @@ export class TermGrowth {
     this.#asOfMs = deps.clock.monotonicMs();
   }
 
-  /**
-   * Why a message with `term` must be refused by a voter whose term is `ours`; undefined: it is
-   * fine.
-   */
+  /** Returns an error message if a message's `term` is implausibly far above this node's term, `ours`. */
   problemWith(term: Term, ours: Term, from: BrokerId): string | undefined {
     const jump = term - ours;
     if (jump <= 0 || this.#isConfirmed(term, from)) return undefined;
@@ -69,7 +63,7 @@ export class TermGrowth {
     this.#confirmed.set(peer, term);
   }
 
-  /** Charges an increase of the local Raft term to the rate limit, unless the peer `from` has confirmed it. */
+  /** Call it after a message has raised the local Raft term. Counts the increase against the rate limit for terms. */
   grown(before: Term, after: Term, from: BrokerId): void {
     if (after <= before) return;
     this.#refused = 0;

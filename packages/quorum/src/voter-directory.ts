@@ -1,7 +1,7 @@
 /**
- * Opens the directory of a voter, and decides what happens if its log is damaged or missing. The
- * identity of a voter is in its hard state, next to its log: a voter that loses its log also loses
- * its identity, and cannot vote as the one that knew more (invariants K5, L6).
+ * Opens a voter's Raft directory, and decides what happens if its log is damaged or missing. The
+ * voter's identity is stored with its log. So a node that loses its log becomes a new voter, and
+ * cannot contradict its earlier votes (invariants K5, L6).
  *
  *     found in DATA                     result
  *     nothing                           a new voter, with the id of the data directory
@@ -11,15 +11,14 @@
  *     only DATA/quorum-voter            the log was lost or moved away: a voter with a new id that rejoins
  *     DATA/quorum of an earlier start   an older copy, restored without the rest of DATA: as if damaged
  *
- * Each start has a number, which is written to the directory (`last-start`) and then to
- * `quorum-voter` next to it. `last-start`, of which there are two copies, also lists the starts of the data directory that this
- * voter has seen. The voter tells them to its peers, so they notice an older copy of both.
+ * The number of starts is stored in both `DATA/quorum/last-start` and `DATA/quorum-voter`, which
+ * reveals if only `DATA/quorum` was restored from a backup. If all of DATA was restored, the peers
+ * notice that from the ids of the starts, which `last-start` lists too (see `introductions.ts`).
  *
- * `quorum-voter` is written before the first promise of the voter, so that a lost directory is not
- * mistaken for a new one. A voter that rejoins does not found a cluster: the leader removes its old
- * identity from the members and adds the new one, first as a learner. The damaged directory is
- * deleted when it starts as a member again. The only voter of a cluster refuses to start, because nobody
- * could add it again.
+ * `quorum-voter` is written before the node's first vote, so that a lost directory is not mistaken
+ * for a new one. When a voter rejoins, the leader removes its old identity and adds the new one,
+ * first as a learner. The damaged directory is deleted at the node's next start as a member. If a
+ * cluster's only voter is damaged, it refuses to start, because no leader could add it again.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
@@ -54,7 +53,7 @@ export interface VoterDirectoryOptions {
   readonly root: string;
   readonly clusterId: string;
   readonly nodeId: BrokerId;
-  /** The id of the data directory, which a new voter uses as its own. */
+  /** The id of the data directory. At the first start, it becomes part of the voter's identity. */
   readonly directoryId: Uuid;
   readonly newDirectoryId: () => Uuid;
   /** The cluster's initial voters, from the node's configuration. */
@@ -204,9 +203,9 @@ export class VoterDirectory {
   }
 
   /**
-   * Writes the restart counter, first inside the Raft directory and then to a file outside it. A
-   * lower counter inside means a restored backup, so the other order would cause a false alarm
-   * after a crash. Throws a DiskError.
+   * Writes the number of starts to files inside the Raft directory, and then to one outside it.
+   * Startup takes a lower number inside to mean that the directory was restored from an old backup.
+   * In the other order, a crash between the writes would look like that too. Throws a DiskError.
    */
   #noteStart(): void {
     const { disk } = this.#deps;

@@ -27,7 +27,6 @@ export interface VoterOptions {
   readonly nodeId: BrokerId;
   readonly clusterId: string;
   readonly directoryId: Uuid;
-  /** The data directory. */
   readonly directory: string;
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   readonly forceNewCluster?: boolean;
@@ -164,8 +163,8 @@ export class Voter implements IntroducedVoter {
     const { storage, logger } = this.#deps;
     const bound = storage.identity.founding;
     if (bound === undefined || !sameMembers(bound.members, members)) return;
-    // This change is written to disk with the first Raft term. A crash before that is harmless:
-    // nothing was committed, so the cluster can be founded again.
+    // Note in memory that the cluster now exists. That is saved with the first Raft term. If the
+    // node crashes earlier, nothing has been committed yet, so the cluster is just created again.
     storage.changeIdentity({ founding: { members, agreed: true }, history: historyOf(members) });
     logger.info('created the cluster with these controllers', {
       voters: members.map(({ id }) => id),
@@ -260,6 +259,6 @@ const sameMembers = (some: readonly ReplicaKey[], others: readonly ReplicaKey[])
   some.length === others.length &&
   some.every((one) => others.some((other) => sameReplica(one, other)));
 
-/** Returns a unique id for a newly founded cluster: the directory id of the member with the lowest node id. */
+/** Derives a new quorum's unique id, by taking the data directory id of the member with the lowest node id. */
 const historyOf = (members: readonly Member[]): string =>
   members.toSorted((a, b) => a.id - b.id)[0]?.directoryId ?? '';
