@@ -83,7 +83,7 @@ export class Catalog {
     return this.#objects.put(this.#publication(head));
   }
 
-  /** Writes a restore point's root object, unless it exists: a former controller may have written it. */
+  /** Writes a restore point's root object, unless the previous active controller has already written it. */
   publishOnce(head: Head): Promise<void> {
     return this.#objects.putOnce(this.#publication(head));
   }
@@ -235,7 +235,7 @@ export class Catalog {
     return names.sort((a, b) => roundOf(b) - roundOf(a)).map((name) => folder + name);
   }
 
-  /** A cluster's newest heartbeat that is intact. */
+  /** Reads the newest undamaged heartbeat: an object that a cluster writes regularly to show that it is running. */
   async lastHeartbeat(generation: string): Promise<ClusterHeartbeat | undefined> {
     for (const key of await this.heartbeatKeys(generation)) {
       const body = await unlessLost(this.#readBody(key));

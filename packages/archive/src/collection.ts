@@ -90,9 +90,9 @@ export interface Collected {
 /**
  * Deletes the objects in the object store that nothing refers to.
  *
- * `erased` lists topics that must disappear from all backups now. Their records are also removed
- * from objects that hold other topics too. If `erased` is given, the same is done for all
- * permanently deleted topics that are in no restore point, because a user can no longer name them.
+ * `erased` lists topics that must disappear from all backups now. In objects that also hold other
+ * topics, their records are overwritten with zeros. If `erased` is given, this also erases the
+ * leftover records of permanently deleted topics that no backup lists any more.
  */
 export const collectGarbage = (
   deps: CollectionDeps,
@@ -184,9 +184,9 @@ class Collection {
     const unpinned = new Map<string, TopicMarks>();
     for (const owner of new Set([...pins.keys()].map(ownerOfPin)))
       unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
-    // List the pins (restored clusters' claims on backup data) again. Suppose that cluster B was
-    // restored from cluster A after the first listing, and A then gave up its claim on a topic.
-    // Without B's new pin, that topic's data would look unused and be deleted.
+    // A restored cluster writes a pin object to keep its source backup from being deleted. List the
+    // pins again: since the first listing, a new cluster may have pinned a topic that all other
+    // clusters have now given up. Missing that pin would delete records that the new cluster needs.
     if (pins.size > 0) pins = await this.#catalog.pins();
     for (const [key, head] of pins) {
       const isOwn = ownerOfPin(key) === generation;
@@ -203,9 +203,9 @@ class Collection {
   }
 
   /**
-   * Tells other clusters which topics this cluster no longer needs from `source`, the restore point
-   * that it was restored from. A topic is unneeded if it is deleted here, and none of its records
-   * is marked as in use. So call this before `Reachable.addPin` marks everything in `source`.
+   * Records in the object store which topics this cluster no longer needs from `source`, the backup
+   * that it was restored from. These are the topics that were deleted here and whose records are no
+   * longer in use. Call it before `Reachable.addPin`, which counts all of `source` as in use.
    */
   async #unpinTopics(
     source: Head,
@@ -223,8 +223,8 @@ class Collection {
           continue;
         await this.#catalog.markUnpinned(generation, topicId);
       }
-      // If the cluster that made the backup is decommissioned, record the topic's erasure on its
-      // behalf. Otherwise older Relevo versions would report the deleted objects as damage.
+      // A decommissioned cluster cannot mark the topic as erased from its backups, so do that here.
+      // Without the mark, older Relevo versions would report the topic's missing objects as damage.
       if (released.includes(folder)) await this.#catalog.markErased(folder, topicId);
     }
   }
@@ -236,9 +236,9 @@ class Collection {
    */
   async #renewPins(own: ReadonlyMap<string, Head | StoreError>): Promise<string[]> {
     const [head, ...copies] = [...own.values()].filter((pin) => this.#isSource(pin));
-    // A pin protects a restore point from deletion, and no readable pin names the restore point
-    // that this cluster came from. Keep the unreadable pins: they still protect it, because other
-    // clusters keep every object that an unreadable pin might refer to.
+    // Pins are objects that protect backups from deletion. No readable pin protects the backup that
+    // this cluster was restored from, so delete only the readable pins. A damaged pin still gives
+    // protection, because garbage collection keeps every object that it might refer to.
     if (head === undefined)
       return [...own].flatMap(([key, pin]) => (pin instanceof StoreError ? [] : key));
     if (copies.length === 0)
@@ -287,8 +287,9 @@ class Collection {
   }
 
   async #sweepReleased(folder: string): Promise<void> {
-    // The objects in `erased/` record which topics were deleted on purpose, so that those are not
-    // reported as lost. Keep them as long as any object of this decommissioned cluster is in use.
+    // The folder `erased/` lists the topics that were deliberately removed from this cluster's
+    // backups. Keep it while any of those backups is in use, or the topics would be reported as
+    // lost.
     const isPinned = this.#reachable.generations.has(folder);
     let isEmpty = true;
     for await (const page of this.#objects.list(`${folder}/`)) {
@@ -308,9 +309,9 @@ class Collection {
     const original = originalKey(key);
     if (reachable.unpinned.size === 0 || !reachable.has(original)) return;
     if (reachable.mayHave(original, false)) return;
-    // Each rewritten copy of an object needs a higher number than the previous copy. Normally that
-    // is the cluster's count of garbage collections. But several clusters, with different counts,
-    // may rewrite this object. So add 1 to the previous copy's number.
+    // A rewritten object is stored under a key that ends in a version number, which must increase.
+    // Normally this cluster's garbage collection counter supplies it. But any cluster may rewrite
+    // the objects of a decommissioned one, and their counters differ. So use the last version + 1.
     const round = key === original ? 0 : Number(key.slice(redactedFolder(original).length)) + 1;
     const isErased = ({ topicId, position }: TailBlock): boolean =>
       reachable.unpinned.has(topicId) && !reachable.borrowed.has(idOf({ key: original, position }));

@@ -1,10 +1,11 @@
 /**
- * An in-memory cache for parts (byte ranges) of objects in the object store. They never change, so
- * nothing is invalidated. A cached part goes through these states:
+ * An LRU cache for byte ranges of objects in the object store. Objects never change, so nothing is
+ * invalidated. A cache entry goes through these states:
  *
  *     loading ──> unread ──is read, or has waited too long──> used ──is the least recently used──> gone
  *
- * Only used parts are evicted. Otherwise a reader of many partitions would evict its own blocks before it gets to them.
+ * Only `used` entries are evicted. Otherwise the downloads for a fetch of many partitions could
+ * evict each other before they are read.
  */
 import type { Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';

@@ -84,7 +84,7 @@ export async function restOf(
   return { startOffset: entries[0].startOffset, root: { ...root, entries }, producers };
 }
 
-/** Builds an object with a new manifest, which lists the log's uploads followed by those in `rest`. */
+/** Concatenates two indexes of a partition's uploaded records, `manifest` and then `rest`, into a new object. */
 export async function joinedWith(
   objects: Objects,
   { manifest }: RemoteLog,
@@ -149,7 +149,7 @@ export async function trimFirstRange(
 export interface RewoundManifest extends FinishedRange {
   readonly lastEpoch: number;
   readonly bytes: number;
-  /** False if damage or compaction may have removed records that the truncated log should contain. */
+  /** Whether all records below the truncation offset are known to be intact, and none was compacted away. */
   readonly isWhole: boolean;
 }
 

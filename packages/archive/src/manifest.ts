@@ -6,9 +6,10 @@
  *     root:  [ page of 4,096 ranges ][ page of 64 ranges ] … [ range ][ range ]
  *                                                                └──> [ block ][ block ] …
  *
- * When the root ends with 64 entries of one height, they become a page. So an upload writes one root and rarely a page,
- * and a lookup reads one page per height. Deleting records writes nothing: readers ignore what lies below their start.
- * After a repair, an entry may cover less than its page lists. Readers ignore the rest.
+ * When the root's last 64 entries have the same tree height, they move into a new page. So an
+ * upload writes a new root and rarely a page. Deleting records changes no page: readers skip the
+ * entries below the log start offset. They also skip entries beyond the end offset of the parent
+ * entry, which a repair may have lowered.
  */
 import { defined } from '@relevo/base/assert';
 import { ManifestPageCodec } from '@relevo/rpc/gen/cluster/archive-objects';

@@ -9,7 +9,7 @@ import { partOfIndexCopy } from './index-copy.ts';
 import { indexCopyKey, redactedFolder, sparesFolder } from './keys.ts';
 
 export interface ObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
-  /** The node's object store. Without one, every request is refused. */
+  /** The object store that the setting `archive.store` names. If there is none, all reads and writes fail. */
   readonly objectStore?: ObjectStore | undefined;
 }
 
@@ -235,10 +235,7 @@ const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefine
 export const unavailable = (message: string): ApiError =>
   new ApiError('ARCHIVE_UNAVAILABLE', message);
 
-/**
- * Returns the message of a failure of the object store, a log or the cluster. Anything else is a
- * bug, and is thrown again.
- */
+/** Returns the message of an expected error (StoreError, ApiError or RpcError). Rethrows any other error. */
 export function failureOf(error: unknown): string {
   if (error instanceof StoreError || error instanceof ApiError || error instanceof RpcError)
     return error.message;

@@ -1,6 +1,6 @@
 /**
- * Builds the object that stores one range of a partition's offsets. It holds the records and all
- * changes to their index (the manifest):
+ * Builds the object for one upload of a partition's records. After the records come the new pages
+ * of the manifest, a tree that indexes all of the partition's uploads:
  *
  *     blocks of batches │ the page that lists them │ full pages │ producer snapshot │ root of the manifest
  */
@@ -81,7 +81,7 @@ export class RangeWriter {
    */
   readonly #producers = new ProducerState(Infinity);
 
-  /** `before` is the partition's index of uploads so far; `producers` is the producer snapshot at its end. */
+  /** `before` is the index of the partition's earlier uploads, and `producers` the producer state after them. */
   constructor(key: string, before: Manifest, producers: Uint8Array, crc32c: Crc32c) {
     this.object = new ObjectBuilder(key, crc32c);
     this.#before = before;

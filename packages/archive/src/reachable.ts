@@ -49,7 +49,7 @@ export class Reachable {
   readonly borrowed: Set<string> = new Set();
   /** The ids of the topics that appear in any restore point. */
   readonly topics: Set<string> = new Set();
-  /** The ids of topics that were erased from a backup, and that a cluster restored from it no longer needs. */
+  /** The ids of topics that were erased from a backup and are no longer needed by a cluster restored from it. */
   readonly unpinned: Set<string> = new Set();
   /** The error message if an object was unreadable. To be safe, some unused objects may then be kept. */
   problem: string | undefined;
@@ -62,7 +62,7 @@ export class Reachable {
   readonly #found = new Map<string, Set<number>>();
   /** The objects that could not be read, by key. Anything that they might refer to must not be deleted. */
   readonly #doubts = new Map<string, Doubt>();
-  /** For each index page already visited, the lowest start offset of any visit. It avoids repeated work. */
+  /** For each visited index page, the record offset from which its entries are already marked as in use. */
   readonly #visited = new Map<string, number>();
 
   constructor(objects: Objects, generation: string) {
@@ -76,18 +76,18 @@ export class Reachable {
   }
 
   /**
-   * Whether the object `key` must be kept because an unreadable object might refer to it.
-   * `isErased` means that the object's topic was erased from the backups. References from this
-   * cluster's restore points then do not count.
+   * Whether garbage collection must keep the object `key`, because a damaged or missing index might
+   * refer to it. If the object's topic was erased from the backups (`isErased`), a possible
+   * reference from one of this cluster's backups is no reason to keep it.
    */
   mayHave(key: string, isErased: boolean): boolean {
     const folder = generationOf(key);
     for (const { generation, round, partition, owner } of this.#doubts.values()) {
       if (isErased && owner === 'point' && partition === undefined) continue;
       if (partition !== undefined && partition !== partitionOf(key)) continue;
-      // Assume that another cluster's unreadable list of partitions does not refer to this
-      // cluster's objects. It only could if that cluster was restored from this one. Without the
-      // assumption, one lost list would stop garbage collection in all clusters of the store.
+      // Each backup has a list of its partitions. If that list is unreadable in another cluster's
+      // backup, assume that it does not refer to this cluster's objects. Otherwise one damaged list
+      // would stop garbage collection in all clusters that share the object store.
       const isList = partition === undefined && `${generation}/` !== PINS;
       const mayCross = folder !== this.#generation || (owner === 'pin' && !isList);
       if (folder === generation ? roundOf(key) <= round : mayCross) return true;
@@ -112,7 +112,7 @@ export class Reachable {
     if (backup !== undefined) await this.#addBackup(backup, 'pointer');
   }
 
-  /** Marks the objects of a restore point of this cluster, except those of erased topics. */
+  /** Marks the objects of one of this cluster's backups as in use, except for topics that were erased from it. */
   async addPoint(head: PointHead, isErased: (topicId: string) => boolean): Promise<void> {
     await inParallel(await this.#partitionsOf(head, 'point'), async (backup) => {
       if (isErased(backup.topicId)) return;
@@ -135,8 +135,8 @@ export class Reachable {
     const theirs = new Reachable(this.#objects, this.#generation);
     await inParallel(backups, (backup) => theirs.#addBackup(backup, 'pin'));
     if ((this.problem ?? theirs.problem) !== undefined) return true;
-    // Two backups that use the same object normally share records. Objects in `tails/` are the
-    // exception, because they hold several topics. They are compared block by block (`borrowed`).
+    // Leave out the objects in `tails/`. Each of them holds several topics, so both clusters can
+    // use one without sharing any records. Their record blocks are compared individually below.
     const ranges = [...theirs.#found].filter(([folder]) => !folder.endsWith('/tails'));
     return (
       [...theirs.borrowed].some((id) => this.borrowed.has(id)) ||

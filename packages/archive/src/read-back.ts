@@ -25,7 +25,7 @@ export interface Span {
 /** The result of downloading and verifying one offset range of a partition. */
 export interface CheckedSpan extends Span {
   readonly bytes: number;
-  /** Empty if the span is intact. */
+  /** The error message from reading this offset range, or '' if the range is intact. */
   readonly problem: string;
 }
 

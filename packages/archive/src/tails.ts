@@ -1,7 +1,7 @@
 /**
- * A partition's tail is its newest records, which regular uploads have not covered yet. For a
- * restore point, a broker packs the tails of all its partitions into shared objects, which takes a
- * few requests instead of one per partition. The layout of such an object:
+ * A partition's tail is its newest records, which are not in the object store yet. For a backup, a
+ * broker packs the tails of all its partitions into a few objects, to save requests. Each ends with
+ * a table of contents (`TailDirectory`), and the last object also lists the partitions:
  *
  *     blocks │ PartitionBackups, in the last one │ TailDirectory │ its length int32 │ its CRC uint32
  */
@@ -83,12 +83,12 @@ export function reusedBlocks(
 }
 
 /**
- * Zeroes the records of erased topics in an object that several topics share. All other bytes keep
- * their positions, so references to them stay valid. If the object's table of contents is damaged,
- * everything except the byte ranges `inUse` (position → length) is zeroed.
+ * Overwrites the records of erased topics with zeros, in an object that holds several topics. All
+ * other bytes keep their positions. If the object's table of contents is damaged, everything except
+ * the byte ranges `inUse` (position → length) is zeroed.
  *
- * The result is stored under a new key that ends in `round`, and the original is deleted. Older
- * Relevo versions would not find the new key, so with `erasesInPlace` the original is overwritten.
+ * The result is stored under a new key with the version number `round`, and the original is
+ * deleted. `erasesInPlace` keeps the old key instead, for Relevo releases that look only there.
  */
 export async function eraseBlocks(
   objects: Objects,
@@ -98,8 +98,8 @@ export async function eraseBlocks(
   inUse: ReadonlyMap<number, number> | undefined,
 ): Promise<void> {
   const folder = redactedFolder(originalKey(key));
-  // If this object is already a rewritten copy, replace it only by a copy with a higher number
-  // (`round`). Otherwise two controllers could each delete the other's copy, leaving none.
+  // The key of a rewritten object ends in a version number. Replace it only with a higher version,
+  // or two controllers could each delete the version that the other has written, leaving none.
   if (key.startsWith(folder) && Number(key.slice(folder.length)) >= round) return;
   const bytes = await objects.find(key);
   if (bytes === undefined) return;
