@@ -63,7 +63,7 @@ export interface StreamEvent<Data> {
   readonly data?: Data | Record<string, never>;
 }
 
-/** The handlers of a table of routes. */
+/** An object with one handler function for each HTTP route in `Table`, keyed by the route's name. */
 export type Handlers<Table> = {
   readonly [Name in keyof Table & RouteName]: (
     input: CheckedInput<Name>,

@@ -9,7 +9,7 @@ import { HttpError, invalid } from './problems.ts';
 
 export type ContentCoding = (typeof CONTENT_CODINGS)[number];
 
-/** The codings of a header, in the order in which they must be undone. */
+/** Parses a `Content-Encoding` header into its compression formats, in the order needed for decompressing. */
 export function codingsIn(header: string | undefined): ContentCoding[] {
   if (header === undefined) return [];
   const names = header

@@ -1,4 +1,4 @@
-/** Records in the bodies of requests and answers. */
+/** Parses records from HTTP request bodies, and formats records for JSON responses. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Timers } from '@relevo/base/ports';
@@ -36,7 +36,8 @@ export function formatOf(type: string, body: Uint8Array): BodyFormat {
   if (/^application\/(x-)?(ndjson|jsonl|jsonlines)$/.test(type)) return 'lines';
   // Form encoding counts as JSON, because it is curl's default content type.
   if (type === 'application/json' || type === 'application/x-www-form-urlencoded') return 'json';
-  // fetch and many libraries default to text/plain or no type, even when the body is JSON.
+  // Refuse a JSON list of records whose Content-Type is missing or text/plain, the default of
+  // `fetch`. The whole list would otherwise be stored as the value of a single record.
   if (
     (type === 'text/plain' || type === '') &&
     /^\s*\{\s*"records"\s*:/.test(view(body).toString('utf8', 0, 100))
@@ -48,7 +49,7 @@ export function formatOf(type: string, body: Uint8Array): BodyFormat {
   return 'raw';
 }
 
-/** One record of a body, not converted yet. */
+/** The JSON of one record in a request body. `place` locates it for error messages, for example "line 3". */
 interface Item {
   readonly place: () => string;
   readonly text: () => string;

@@ -13,7 +13,7 @@ const LOOPBACK: readonly string[] = ['localhost', '127.0.0.1', '[::1]'];
 
 type Deps = Pick<HttpDoorDeps, 'config' | 'topics'>;
 
-/** All brokers that serve the API, dead ones too. */
+/** Returns the base URL of each broker that has an HTTP API listener, including brokers that are down. */
 export function brokerUrls({
   config,
   topics,

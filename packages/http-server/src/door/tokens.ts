@@ -112,10 +112,7 @@ export const JOB_TOKEN: Token<JobLock> = token(
 export const SEARCH_CURSOR: Token<{
   readonly topicId: string;
   readonly covered: readonly Covered[];
-  /**
-   * The offset ranges that the search has skipped so far. A partition that was unavailable from the
-   * beginning is tried again by the next request, from the search's start position `from`.
-   */
+  /** The offset ranges that earlier requests of this search could not read, each with the reason. */
   readonly skipped: readonly Skipped[];
   readonly from: string;
 }> = token(

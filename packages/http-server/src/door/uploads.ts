@@ -1,7 +1,7 @@
 /**
- * Back-pressure for large HTTP produce requests. Pausing a connection does not slow an HTTP client,
- * which just opens another. Instead, large request bodies wait in a queue before they are read from
- * their sockets, and that whole queue is paused like a single high-volume producer.
+ * Back-pressure for large HTTP produce requests. Pausing one connection would not slow an HTTP
+ * client, which just opens another. So all large requests wait in one queue before their bodies are
+ * read from the sockets. That queue stops while the broker is throttling high-volume producers.
  */
 import { ApiError } from '@relevo/base/errors';
 import { FairQueue } from '@relevo/base/fair-queue';
@@ -14,7 +14,7 @@ import type { Produces } from '@relevo/services/core/produces';
 /** How many large bodies are read at once. A slow upload stops counting after `READING_MAX_MS`. */
 const READING_MAX = 4;
 const READING_MAX_MS = 10;
-/** Limit for the bytes of large writes in flight. More would only queue: each partition gets one batch at a time. */
+/** No further large produce request is read while unanswered ones add up to this many bytes. */
 const UNANSWERED_BYTES_MAX = 8 * 1024 * 1024;
 /** After this time, a write no longer counts as in flight, so that a leaderless partition cannot block others. */
 const COUNTED_MAX_MS = 2_000;

@@ -59,8 +59,8 @@ function doubtAboutBody(body: Uint8Array, mediaType: string): string | undefined
 }
 
 /**
- * Warns about a key or value that looks wrongly serialized. Checking the first record is enough:
- * such mistakes come from typing a single record, or from code that makes all of them.
+ * Warns about a key or value that looks wrongly serialized, such as "[object Object]". Only the
+ * first record is checked, because a bug in the client's serialization would affect all records.
  */
 export function contentWarnings([first]: readonly PlainRecord[]): string[] {
   return (['key', 'value'] as const).flatMap((field) => {

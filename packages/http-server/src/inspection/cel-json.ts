@@ -22,7 +22,8 @@ export function celValueOf(text: string | null): CelInput {
   // Rule out text that cannot be JSON first, because a failed parse is slow.
   if (text === null || !/^\s*([[{"]|(-?[\d.eE+-]+|true|false)\s*$)/.test(text)) return text;
   let quoted: unknown;
-  // Node.js 20 does not show a reviver the digits of a number, so they come from a second parse.
+  // JSON.parse rounds large integers, and Node.js 20 gives no access to their source text. To get
+  // the exact digits, parse the text again with those integers in quotes.
   const digits = (): unknown =>
     (quoted ??= JSON.parse(
       text.replace(STRING_OR_NUMBER, (token) => (/^-?\d{16,}$/.test(token) ? `"${token}"` : token)),

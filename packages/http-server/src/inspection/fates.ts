@@ -32,8 +32,8 @@ export interface FateRequest {
 export interface Fate {
   readonly record: ConsumedRecord;
   /**
-   * The record's transaction, if it has one. Its state is `unknown` if an earlier open transaction
-   * holds the last stable offset below this record.
+   * The record's transaction, if any. Its state is `unknown` if the record is not yet visible to
+   * read_committed consumers, although its producer has no ongoing transaction.
    */
   readonly transaction:
     | {

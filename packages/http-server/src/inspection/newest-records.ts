@@ -26,8 +26,8 @@ const WINDOW_OFFSETS = { first: 8, max: 16_384 };
 const PARALLEL_READS = 16;
 const BUDGET_MS = 5_000;
 /**
- * To list the records before a time T, reading goes backwards from this many offsets after the
- * first record at or after T. Timestamps can be out of order, so older records may follow that one.
+ * Timestamps can be out of order. So a query for the records older than a time T does not end at
+ * the first record whose timestamp is T or later, but examines this many further offsets.
  */
 const LATE_OFFSETS = 2_000;
 

@@ -60,9 +60,9 @@ export async function backlogsOf(
 }
 
 /**
- * Returns a notice for the user if a scan of a dead-letter partition ends early because of an open
- * transaction. `written` has the high watermarks. Read them before creating the scans, or newly
- * appended records would be mistaken for an open transaction.
+ * Returns a warning for the user if an open transaction hides records of a dead-letter partition:
+ * that is, if a scan's end offset is below the high watermark in `written`. Fetch the high
+ * watermarks before the scans' end offsets, or records appended in between would seem hidden.
  */
 export function whatIsHidden(
   scans: readonly Scan[],

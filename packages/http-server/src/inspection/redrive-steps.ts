@@ -22,9 +22,8 @@ import type { Scanner } from './scanner.ts';
  */
 const GAP_MAX = 1_000;
 /**
- * A redrive stores its progress either as the offsets of the dead letters that it has handled, or
- * as the error filter that selected them. Up to this many letters, it uses offsets, which then take
- * less room.
+ * When dead-letter records are selected by an error filter and resent, the broker stores which ones
+ * are done. Up to this many are stored as a list of offsets. For more, the filter itself is stored.
  */
 const OFFSET_MARKS_MAX = 4;
 

@@ -205,8 +205,8 @@ export class Redrives {
         const { hasMarks } = backlog.position;
         const limit = Math.min(left, write ? STEP_RECORDS : Infinity);
         const step = await steps.next(scanner, { limit, untilMs });
-        // Skip the transaction if there is nothing to resend and no progress to save. Otherwise a
-        // request with a mistyped group name would leave a committed offset behind.
+        // Skip the transaction if there is nothing to resend and no progress to save. It would
+        // commit an offset, even if the request has merely misspelt the group's name.
         if (step.size > 0 || !steps.isDone || hasMarks) await write?.(step, backlog);
         for (const { length } of step.values()) left -= length;
       }

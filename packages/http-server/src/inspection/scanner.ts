@@ -36,10 +36,7 @@ const SCANS_MAX = 32;
 
 export interface Scan extends PartitionAddress {
   readonly end: number;
-  /**
-   * `to` is the next offset to read, and `bytes` counts the bytes read. The scan updates both as it
-   * goes, so they are also valid after an error.
-   */
+  /** The next offset to read. It advances during the scan, so after an error it shows how far the scan got. */
   to: number;
   bytes: number;
 }
@@ -203,8 +200,8 @@ export class Scanner {
     onSkipped?.(skipped);
     let at = 0;
     let shouldContinue = true;
-    // `ready` has the records that are converted and can be visited. `first` is the index in
-    // `records` at which they begin.
+    // The optional `prepare` hook converts the records, a few at a time. `ready` holds its latest
+    // output, and `ready[0]` corresponds to `records[first]`.
     let [ready, first] = [prepare ? [] : records, 0];
     const slice = (): void => {
       const endMs = clock.monotonicMs() + SLICE_MS;
@@ -229,8 +226,8 @@ export class Scanner {
   }
 
   /**
-   * Runs one unit of a scan's work, throttled: the next unit must wait in proportion to how long
-   * this one took. `sizeOf` returns a factor from 0 to 1 that scales the upper limit of that wait.
+   * Runs `work`, and then pauses all scans in proportion to its duration, to limit their CPU use.
+   * `sizeOf` lowers the maximum pause for a small result: 0.5 halves it, for example.
    */
   async inTurn<Result>(
     work: () => Promise<Result>,

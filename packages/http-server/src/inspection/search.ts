@@ -55,8 +55,8 @@ export class Search {
   constructor(deps: SearchDeps) {
     this.#deps = deps;
     const here = (request: LeaderSearch): Promise<Found> => this.#attempt(request);
-    // Older brokers still send OLD_SEARCH, so answer it. Never send it to them, because their
-    // search can miss matches. This broker fetches their records and filters them locally instead.
+    // Answer OLD_SEARCH, the search RPC of older brokers, but never call it: their implementation
+    // can miss matches. Instead, this broker fetches their records and filters them itself.
     deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
     const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
     this.#atLeader = (leader, request, deadlineMs) =>
@@ -104,8 +104,8 @@ export class Search {
         covered.map((range) => [range.partition, range] as const),
       ),
     );
-    // Together, the leaders may return more matches than fit into the answer. A partition counts as
-    // searched only up to its first omitted match, so that the next request finds the rest again.
+    // There may be more matches than fit into the response. Find the offset of the first omitted
+    // match in each partition, so that the client's next request resumes the search there.
     const firstLeft = new Map(
       matches
         .slice(records.length)

@@ -64,7 +64,7 @@ export class Timeline {
   readonly #wallMs: () => number;
   readonly #departures = new Map<number, ClusterEvent>();
   #events: ClusterEvent[] = [];
-  /** The time at which this timeline begins. Only older events are adopted from other brokers. */
+  /** The wall time from which this broker has the cluster's events. It copies earlier ones from other brokers. */
   #sinceMs: number;
 
   constructor(wallMs: () => number) {

@@ -1,4 +1,4 @@
-/** The services for clients that keep no connection, and may ask another broker each time. */
+/** Creates the services for HTTP clients, which may send each request to a different broker. */
 import type { Component } from '@relevo/node/component';
 import type { KeyedSends } from '@relevo/services/relay/keyed-sends';
 import { GroupLeases } from './group-leases.ts';

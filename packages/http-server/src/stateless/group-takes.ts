@@ -27,8 +27,8 @@ import type { Page, PageRequest, Pages } from './pages.ts';
 /** How often a request that waits for records looks for partitions whose lease has ended. */
 const LOOK_MS = 250;
 /**
- * If other callers keep leasing the records that a request has just read, the request makes this
- * many attempts even when it has no wait time left.
+ * An HTTP consume request reads records and then leases them. If another client leases them first,
+ * it starts over. It may make this many attempts even if its long-poll time has run out.
  */
 const ROUNDS_MIN = 10;
 
@@ -155,9 +155,7 @@ export class GroupTakes {
     return 'again';
   }
 
-  /**
-   * Commits a starting offset for each partition whose committed offset is missing or out of range.
-   */
+  /** Initializes or resets the group's offset in each partition whose committed offset is missing or out of range. */
   async #place(
     take: Omit<Taken, 'spans'>,
     topic: LiveTopic,

@@ -34,7 +34,7 @@ export interface OpenTakesDeps extends Known {
 export class OpenTakes<Take extends OpenTake> {
   readonly #deps: OpenTakesDeps;
   readonly #giveBack: (take: Take) => void;
-  /** Past HTTP requests whose clients may still hold partition leases or record locks, by id, oldest first. */
+  /** One entry for each set of records that an HTTP client has received and may still be processing, oldest first. */
   readonly #entries = new Map<string, Entry<Take>>();
 
   /**

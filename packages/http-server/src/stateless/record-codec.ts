@@ -25,7 +25,7 @@ import type { PlainRecord } from '@relevo/services/relay/records';
 import type { Schemas } from '@relevo/services/schemas/schemas';
 
 const PARTS = ['key', 'value'] as const;
-/** Time limit for decoding one page of records. It is short because share group locks keep running meanwhile. */
+/** Time limit for decoding a response's records. It is short, so that share group locks do not expire meanwhile. */
 const PAGE_MS = 500;
 const PAGE_JSON_BYTES = 4 * 1024 * 1024;
 /**

@@ -128,7 +128,7 @@ export interface Input extends Readonly<Record<Flag, boolean>> {
   readonly resolved: boolean;
   readonly preferredSubject: string;
   readonly contextPrefix: string;
-  /** Properties that the metadata of a schema must have. */
+  /** The `?key=…&value=…` pairs of the query. They select schemas by their metadata properties. */
   readonly properties: readonly (readonly [string, string | undefined])[];
   readonly body: Uint8Array;
 }
