@@ -40,7 +40,7 @@ import { DUP, FIRST_BYTE, requestName } from './wire.ts';
 
 export const REVIEW_EVERY_MS = 250;
 const CONNECT_TIMEOUT_MS = 10_000;
-/** Size limit for a CONNECT packet: enough for the largest payload of a will, and a token. */
+/** Size limit for a CONNECT packet: enough for a will message of maximum size plus an authentication token. */
 const CONNECT_BYTES_MAX = 128 * 1024;
 /** The socket is paused when this many received bytes wait to be handled. */
 const READ_AHEAD_BYTES = 32 * 1024;

@@ -241,8 +241,8 @@ export class Conversation implements Device {
 }
 
 /**
- * Adapts a subscription for an MQTT bridge, which must not get its own messages back, and needs the
- * retain flag as it was published.
+ * Sets the subscription options for a client that is another MQTT broker (a bridge). A bridge must
+ * not get its own messages back, and needs each message's original retain flag.
  */
 const ofBridge = (request: SubscribeRequest): SubscribeRequest => ({
   ...request,

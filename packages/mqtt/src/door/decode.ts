@@ -77,8 +77,9 @@ const QUOTED_MAX = 100;
 /** The bit that a Mosquitto bridge sets in the protocol level of CONNECT (`try_private`). */
 const BRIDGE_FLAG = 0x80;
 /**
- * Limit for topic filters in one packet. It is above the limit for a session's subscriptions, so
- * that a client with too many learns which ones are refused.
+ * Limit for the topic filters in one packet. It exceeds a session's subscription limit, so that a
+ * client that subscribes to a few too many gets error codes in SUBACK instead of being
+ * disconnected.
  */
 const FILTERS_MAX = 2 * SUBSCRIPTIONS_MAX;
 

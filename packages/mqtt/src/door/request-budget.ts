@@ -28,8 +28,8 @@ export class RequestBudget {
   #bytes = 0;
 
   constructor(produces: Pick<Produces, 'pool'>) {
-    // The callback for the end of back-pressure can be empty: a paused connection always has
-    // pending requests, and tries to resume whenever one is answered.
+    // The callback fires when the broker stops throttling producers. It need not wake throttled
+    // connections: each has unanswered requests, and is woken whenever one of those is answered.
     this.#heavy = produces.pool(() => undefined);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Charges the bytes that subscribers have not read yet to the `FetchBudget`. Subscribers share the
- * buffers of large payloads, so each buffer counts only once.
+ * Counts the bytes that wait to be sent to slow MQTT subscribers against the broker's memory limit
+ * for fetches. A payload buffer that several subscribers share is counted only once.
  */
 import type { Holder } from '@relevo/base/held-bytes';
 import type { Reservation, MemoryPool } from '@relevo/services/core/memory-pool';

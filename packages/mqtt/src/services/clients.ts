@@ -110,8 +110,9 @@ export class MqttClients {
   }
 
   /**
-   * Deletes the session at its coordinator. The request names the connection, so that a delayed
-   * duplicate cannot end a later session.
+   * Deletes an MQTT session at its coordinator. The request includes the id of the client's latest
+   * connection, so that a delayed request cannot delete the session after the client has
+   * reconnected.
    */
   async #delete(clientId: string): Promise<void> {
     const { connection } = (await this.#read(clientId)).client;

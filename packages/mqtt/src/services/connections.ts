@@ -41,8 +41,8 @@ const HEARTBEAT_MS = 1_000;
  */
 const HURRIED_MS = 200;
 /**
- * A CONNECT that has waited longer than this may be stale: its device may have given up and
- * connected again. No device gives up sooner.
+ * If a CONNECT has waited in this broker for longer than this, its client may have timed out and
+ * opened a newer connection. No client is assumed to time out sooner.
  */
 const PROMPT_MS = 500;
 /** The time for sessions to store their state when the broker stops. */
@@ -64,15 +64,16 @@ export interface ConnectionsDeps extends SessionDeps {
 
 export interface OpenRequest extends ConnectRequest {
   readonly clientId: string;
-  /** When the CONNECT packet, if any, was read from the socket. It tells which of two connections is newer. */
+  /** When the CONNECT was read from the socket, in monotonic ms. Undefined for the broker's internal sessions. */
   readonly readMs?: number | undefined;
   /**
    * Whether the new connection may take over from the latest connection with the same client id.
    */
   readonly mayReplace: (previous: StoredClient & { readonly ageMs?: number }) => boolean;
   /**
-   * Whether the new connection may proceed although the client `other` has the same will message.
-   * That client may be a newer connection of the same device, under another client id.
+   * Called for each other client with an identical will message, which may be the same device under
+   * another client id. Return false to refuse this CONNECT, because the other connection may be
+   * newer.
    */
   readonly mayFollow?: (other: StoredClient) => boolean;
 }
@@ -223,8 +224,9 @@ export class Connections {
         await Promise.all(others.map((other) => this.#predecessors.settle(other)));
       }
       const confirmedMs = clock.monotonicMs();
-      // Partition leaders fence a client's older connections by their lower epoch. Using at least
-      // the wall-clock time keeps epochs growing even if the coordinator has forgotten the client.
+      // Each connection of a client gets a higher epoch, so that partition leaders can refuse
+      // writes from its older connections. The epoch is at least the current time in ms, so it
+      // increases even if the session that held the previous epoch was deleted.
       const epoch =
         hasEpochs(this.#deps) || previous?.epoch !== undefined
           ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))

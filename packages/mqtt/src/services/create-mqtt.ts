@@ -145,9 +145,9 @@ export function createMqtt(
       shares.dropFenced();
       if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic)))
         connections.topicsChanged();
-      // While a topic is being switched over to another cluster, the MQTT sessions that read it
-      // cannot change. Disconnect them now. Otherwise a client could end its session with a
-      // DISCONNECT, which has no response, and never learn that this failed.
+      // A topic is frozen (read-only) while it moves to another cluster, and so are the stored MQTT
+      // sessions that read it. Disconnect their clients now. Otherwise a client could try to delete
+      // its session with a DISCONNECT, which has no response, and never learn that this failed.
       if (delta.reconfiguredTopics.some(({ id }) => isFrozen(node.image(), id)))
         for (const session of connections.devices) session.checkHolds();
     },

@@ -5,9 +5,9 @@
  *     QoS 1:  taken ──> stored ──> PUBLISH ──> PUBACK
  *     QoS 2:  taken ──> stored ──> PUBLISH ──> PUBREC ──> stored ──> PUBREL ──> PUBCOMP
  *
- * Storing before PUBLISH makes a broker that takes over the session resend the message with the
- * same packet id. Storing before PUBREL keeps that broker from resending a message whose id the
- * device has already forgotten. All other changes may be stored later.
+ * The first save lets a broker that takes over the session resend the message with the same packet
+ * id. The second save stops such resends: after PUBREL the device forgets the packet id, and would
+ * take a resent message for a new one. All other changes may be saved later.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -42,7 +42,7 @@ export interface DeliveriesOwner {
   readonly caller: Caller;
   readonly receiveMaximum: number;
   readonly inbox: Inbox;
-  /** Where messages are delivered. Undefined while nothing may be sent. */
+  /** The client connection to which messages are sent. Undefined before CONNACK, and after the connection ends. */
   readonly receiver: Receiver | undefined;
   /**
    * Stores the session's progress, and then calls `then`. Callbacks run in the order of the calls.
@@ -53,10 +53,7 @@ export interface DeliveriesOwner {
 
 interface Flight extends StoredFlight {
   isReleased: boolean;
-  /**
-   * The message, kept only until it is sent. For a delivery from an earlier connection, it must
-   * first be read again.
-   */
+  /** The message to send. Undefined once it is sent, and after a reconnect until it is read from storage again. */
   message: LoggedMessage | undefined;
   isSent: boolean;
   readonly from: Queued['from'] | 'earlierConnection';
@@ -140,9 +137,8 @@ export class Deliveries {
       this.#add(this.#flightOf(item));
       bytes += item.message.size;
     }
-    // Persist the packet ids before sending, so that a resumed session resends messages with the
-    // same ids. Shared subscriptions skip this, as their messages are never resent with the old
-    // ids.
+    // Persist the packet ids before sending, so that messages are resent with the same ids after a
+    // reconnect. Messages of shared subscriptions need none of that: they are resent with new ids.
     const mustStore =
       this.#owner.caller !== CLUSTER &&
       this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');

@@ -54,7 +54,7 @@ export interface Device {
   readonly hasRoom: boolean;
   /** Sends a PUBLISH. Returns false, and sends nothing, if it is larger than the device accepts. */
   deliver(delivery: Delivery): boolean;
-  /** Sends PUBREL. */
+  /** Sends a PUBREL to the client, the second step of delivering a QoS 2 message. */
   release(packetId: number): void;
   /** Handles the connection's queued packets now, ahead of other clients. That may close the session. */
   catchUp?(): void;

@@ -1,9 +1,9 @@
 /**
  * Reads one partition for all MQTT sessions of this broker, with just two readers.
  *
- * The live reader follows the log's end, and never waits for a session. A session that cannot
- * accept a message falls behind. The catch-up reader then serves it whenever it has room, until it
- * reaches the live reader again. Each catch-up read serves all sessions that need those offsets.
+ * The live reader delivers new records as they arrive, and never waits for a session. A session
+ * whose message queue is full switches to the catch-up reader, which all lagging sessions share.
+ * Once the session has caught up, it switches back to the live reader.
  */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -73,7 +73,7 @@ export class Feed {
     if (this.#cursors.size === 0) this.#stop.abort();
   }
 
-  /** Returns the next offset that the subscriber will be offered. A new subscriber is at the feed's latest offset. */
+  /** Returns the offset of the subscriber's next record. For an unknown subscriber, that is the next new record. */
   positionOf(subscriber: Subscriber): number {
     const { reader = 'live', next = 0 } = this.#cursors.get(subscriber) ?? {};
     return reader === 'live' ? Math.max(next, this.#next) : next;
@@ -145,9 +145,9 @@ export class Feed {
   }
 
   /**
-   * Offers records to the matching subscribers that are in the state `reader`. A subscriber that
-   * cannot take a record becomes a lagging one. It may stop early to yield to the event loop, and
-   * returns the remaining records.
+   * Passes records to the subscribers with matching topic filters. `reader` selects either the
+   * up-to-date subscribers or those catching up. A subscriber that refuses a record must catch up
+   * later. Returns the unprocessed records if it is time to yield to the event loop.
    */
   #offer(
     records: readonly ConsumedRecord[],

@@ -169,8 +169,8 @@ export class Inbox implements Subscriber {
   }
 
   /**
-   * Removes a subscription, and returns whether it existed. Messages that were already read are
-   * still sent. Call `follow` afterwards.
+   * Removes a subscription, and returns whether it existed. Its queued messages are still sent.
+   * Call `this.follow()` afterwards, to stop reading partitions that are no longer needed.
    */
   unsubscribe(filter: string): boolean {
     const subscription = this.subscriptions.get(filter);
@@ -332,10 +332,7 @@ export class Inbox implements Subscriber {
     if (asksForStatus(options)) this.#deps.status.watch(this);
   }
 
-  /**
-   * Queues the `$SYS` values that the subscriptions match. A device whose queue is full misses
-   * them, and gets later ones.
-   */
+  /** Queues the broker statistics (`$SYS` topics) that match the subscriptions. Drops them if the queue is full. */
   #pushStatus(
     messages: readonly LoggedMessage[],
     asking: Queued['subscriptions'],
@@ -370,10 +367,10 @@ export class Inbox implements Subscriber {
     if (pages.some(({ messages }) => messages.length > 0)) {
       const hasReached = (): boolean =>
         [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
-      // Send a new subscription's retained messages only after the session has read all records
-      // from before the SUBSCRIBE. One of those records may itself wait for another subscription's
-      // retained messages. Then stop waiting and serve that subscription first, to avoid a
-      // deadlock.
+      // Before sending a new subscription's retained messages, wait until the session has read all
+      // records from before the SUBSCRIBE. That reading may itself be blocked until another
+      // subscription has received its retained messages. To avoid a deadlock, also stop waiting
+      // when another subscription becomes the most urgent one.
       await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
       if (!hasReached() || this.#owner.isDetached) return;
       for (const { query, messages } of answered) {

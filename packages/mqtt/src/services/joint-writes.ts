@@ -2,11 +2,11 @@
  * Combines the records of all MQTT connections into shared batches, with one batch in flight per
  * partition.
  *
- * A connection that has lost its session must not write. So each append attempt first gets a
- * fencing token from the partition leader (see `relay/writer-epochs.ts`), and the session
- * coordinators must then confirm every connection in the batch. If one is unconfirmed, the records
- * are queued again. But a batch that an earlier attempt may have written must stay unchanged to be
- * deduplicated, so it waits for the confirmation, or fails all its connections.
+ * A connection whose session was taken over must not write. So whenever the partition leader issues
+ * a new fencing token (see `relay/writer-epochs.ts`), the session coordinators must confirm that
+ * each connection in the batch still owns its session. If a confirmation is missing, the batch is
+ * rebuilt without that connection. But a batch that may already be in the log must be retried
+ * unchanged, to be deduplicated. It waits for the confirmation, or all its connections are closed.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -37,8 +37,8 @@ export interface Author {
   /** Whether the connection has failed, so that no more of its records may be written. */
   readonly hasFailed: boolean;
   /**
-   * Whether the connection is known to have held its session after this time. If not, its
-   * coordinator is asked in the background.
+   * Whether the session coordinator has confirmed, after the time `ms`, that this connection still
+   * owns its MQTT session. If not, a confirmation is requested in the background.
    */
   isConfirmedSince(ms: number): boolean;
   fail(error: unknown): void;
@@ -48,7 +48,7 @@ export interface PlacedRecord {
   readonly topic: LiveTopic;
   readonly partition: number;
   readonly record: JobRecord;
-  /** The largest batch that the topic accepts. */
+  /** The topic's size limit for a record batch, in bytes. */
   readonly batchBytes: number;
 }
 

@@ -110,9 +110,8 @@ export class MappedLogs {
   }
 
   /**
-   * Returns the start offset, in a topic restored from a backup, for an MQTT session that has no
-   * offset there. It is normally the end of the restored records, or the offset at which MQTT began
-   * to use the topic if that is lower.
+   * Returns the offset at which an MQTT session starts to read a restored partition, if the session
+   * has no stored offset for it. Normally this skips the records that came from the backup.
    */
   async restoredStart(partition: Partition): Promise<number> {
     const { image, offsets, mapping } = this.#deps;
@@ -205,9 +204,9 @@ export class MappedLogs {
     const topic = await relay.producer.topic(name);
     const follow = (ends?: Offsets): Promise<Offsets | null> =>
       retained.call(name, 'follow', { topicId: topic.id, ends });
-    // Ask the coordinator to track the topic's retained messages. For a new topic it answers null,
-    // and must be asked again with the end offsets. They are not sent the first time, because
-    // fetching them needs every partition's leader.
+    // Register the topic with the coordinator of retained messages. If the topic is new to the
+    // coordinator, it answers null and needs a second call with the partitions' end offsets. The
+    // first call omits those offsets, because looking them up fails if any partition has no leader.
     const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
     this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
     return topic;

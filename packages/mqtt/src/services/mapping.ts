@@ -24,8 +24,9 @@ export class Mapping {
   }
 
   /**
-   * Returns the partition for an MQTT name, by hashing the name or the levels that its rule
-   * chooses. `key` is the name as bytes.
+   * Picks a message's partition by hashing its MQTT topic name (`key` is that name in UTF-8). A
+   * mapping rule can restrict the hash to some levels: with level 2, `cars/42/speed` hashes as
+   * `42`.
    */
   partitionOf(name: string, partitions: number, key: Uint8Array = utf8Encode(name)): number {
     const levels = this.#hasLevels ? this.#ruleOf(name)?.levels : undefined;
@@ -63,11 +64,10 @@ export class Mapping {
   }
 
   /**
-   * Returns the MQTT topic name under which a record is delivered, or undefined if there is none.
-   * It tries the record's key, then `TOPIC/KEY`, then `TOPIC`, and takes the first name that
-   * matches one of `topic`'s own mapping rules. So a producer cannot use a key to reach the
-   * subscribers of a topic that it may not write to. Only the default topic may carry any name,
-   * because it can hold messages from before their rule was added.
+   * Returns the MQTT topic name under which a record is delivered, if any. For the key `k` in the
+   * Relevo topic `cars`, it is the first of `k`, `cars/k` and `cars` that a mapping rule assigns to
+   * `cars`. So a producer cannot choose a key that reaches the subscribers of another Relevo topic.
+   * The default topic allows any name, because its messages may be older than the mapping rules.
    */
   nameOf(topic: string, record: ConsumedRecord): string | undefined {
     const key = keyOf(record) ?? '';

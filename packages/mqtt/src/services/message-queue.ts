@@ -24,8 +24,8 @@ export interface Queued {
    */
   readonly from: 'log' | 'retained' | { readonly done: () => void };
   /**
-   * For a retained message, the paging cursor of the query that found it. When the message is
-   * dequeued, `after` is set to its MQTT topic name.
+   * Only for a retained message: the subscription's progress through its retained messages, which
+   * are sorted by MQTT topic name. `after` is the name of the last one that has left this queue.
    */
   readonly query?: { after: string };
 }

@@ -48,8 +48,8 @@ export function recordOf(message: Message, clientId: Uint8Array): KeyedRecord {
 }
 
 /**
- * Converts a record to an MQTT message, without the headers that MQTT cannot carry. It copies the
- * bytes, so that a waiting message keeps no batch alive.
+ * Converts a record to an MQTT message, without the headers that MQTT cannot carry. The payload is
+ * copied, so that a queued message does not keep its whole record batch in memory.
  */
 export function messageIn(record: PlainRecord, name: string, source: Source): LoggedMessage {
   const clientId = textOf(header(record, 'mqtt-client-id'));
@@ -141,8 +141,8 @@ function textOf(bytes: Uint8Array | undefined): string | undefined {
 }
 
 /**
- * Like `textOf`, but also refuses control characters and noncharacters. Records from other
- * protocols often carry numbers as bytes, which are not meant as text.
+ * Decodes UTF-8, but returns undefined if the text has control characters or Unicode noncharacters.
+ * Such bytes are probably binary data, such as an integer from a Kafka producer.
  */
 function plainTextOf(bytes: Uint8Array | undefined): string | undefined {
   const text = textOf(bytes);

@@ -28,8 +28,8 @@ interface Writer {
   isBusy: boolean;
   hasMore: boolean;
   /**
-   * The producer id and epoch last used to write pending wills and QoS 2 messages to the partition.
-   * No other writer shares this id, so only this writer's next batch can fence the epoch.
+   * The producer id and epoch last used to write wills and QoS 2 messages to the partition. Each
+   * batch gets the next epoch. The id is not shared, so that no other writer can fence a batch.
    */
   producer?: BatchProducer;
 }
@@ -50,8 +50,7 @@ export class OutboxWriter {
   wake({ topic, partition }: Lane, shard: number): void {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;
-    // Wait while the topic is read-only. If it is mirrored, a failover may still replace the
-    // pending messages with those of the source cluster.
+    // Write nothing while the topic is read-only, for example because it mirrors another cluster.
     if (id !== undefined && decideAction(image, id, 'append') !== 'allowed') return;
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;
@@ -98,9 +97,10 @@ export class OutboxWriter {
           batch.producer,
           batch.entries,
         ).catch((error: unknown) => {
-          // `rowId` marks a batch that was prepared in another cluster before a failover. The
-          // partition knows every producer id whose records were mirrored from there. So after
-          // UNKNOWN_PRODUCER_ID the batch is not in the log, and can be rebuilt with a new id.
+          // A batch with a `rowId` got its producer id in another cluster, before a failover to
+          // this one. If the batch had been written there and mirrored here, the partition would
+          // know that id. So UNKNOWN_PRODUCER_ID means that it is safe to write the records under a
+          // new id.
           isRefused =
             'rowId' in batch.producer &&
             error instanceof ApiError &&

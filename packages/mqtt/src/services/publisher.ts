@@ -48,7 +48,7 @@ export interface Release {
 }
 
 export class Publisher {
-  /** The packet ids of QoS 2 that wait for PUBREL. */
+  /** The packet ids of the QoS 2 messages that the client has published, but not yet released with PUBREL. */
   readonly received: Set<number>;
   /** The topic of each QoS 2 message that arrived on this connection and awaits PUBREL, by packet id. */
   readonly #topics = new Map<number, string>();
@@ -81,9 +81,7 @@ export class Publisher {
     return this.#store !== undefined && (request.kind === 'release' || request.message.qos === 2);
   }
 
-  /**
-   * Carries out a group of PUBLISH and PUBREL packets. Answers all, or rejects and answers none.
-   */
+  /** Handles PUBLISH and PUBREL packets, then calls `done` on each. If the promise rejects, no `done` is called. */
   async write(group: readonly (Publish | Release)[]): Promise<void> {
     const { mapping, rights, logs, writes, relay } = this.#deps;
     const direct: PlacedRecord[] = [];
@@ -144,8 +142,9 @@ export class Publisher {
 }
 
 /**
- * Chooses a record's partition, or returns an error if it is too large for the topic. A later
- * refusal would also fail the records of other devices in the same batch.
+ * Chooses a record's partition, or returns an error if the record is too large for the topic. If
+ * the size were checked only at the append, other clients' records in the same batch would fail
+ * too.
  */
 export function place(
   { relay, mapping }: PublisherDeps,

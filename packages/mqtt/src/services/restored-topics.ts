@@ -10,7 +10,7 @@ import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 export const firstNameOf = ({ id, storageName }: StoredTopic): string =>
   storageName.replace(`.${id}`, '');
 
-/** Whether the topic once had one of these names, and would get it back if a deletion were undone. */
+/** Whether the topic has lost one of `names` by being deleted, and could still be restored under that name. */
 export function mayReturn(topic: StoredTopic, names: ReadonlySet<string>): boolean {
   if (names.has(topic.deletion ? topic.deletion.name : topic.name))
     return topic.deletion !== undefined;

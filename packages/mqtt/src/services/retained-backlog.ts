@@ -1,8 +1,8 @@
 /**
- * Tracks the retained messages that an MQTT session's new subscriptions have yet to receive. A
- * newly published message must not overtake the older retained message with the same MQTT topic
- * name, so it waits. That blocks its whole partition for the session, so the subscriptions that
- * cause such a wait get their retained messages first.
+ * Tracks the retained messages that an MQTT session's new subscriptions have yet to receive. A new
+ * message on `a/b` must not overtake the older retained message of `a/b`, so the session stops
+ * reading that partition until the retained message is sent. Subscriptions that block a partition
+ * in this way get their retained messages first.
  */
 import type { Offsets, Progress, RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
@@ -11,8 +11,8 @@ import { FilterTree } from './filter-tree.ts';
 /** The most topic filters whose retained messages are fetched at once. More would delay newly published messages. */
 const ROUND_FILTERS = 100;
 /**
- * Limit for pending retained queries with the same filter. A device that repeats its SUBSCRIBE and
- * reads nothing must not fill the memory.
+ * Each SUBSCRIBE queues a lookup of retained messages. At most this many are queued per topic
+ * filter, so that a client that keeps subscribing without reading cannot exhaust the memory.
  */
 const REPEATS_MAX = 2;
 
@@ -30,9 +30,9 @@ export class RetainedBacklog {
   readonly #held = new Map<string, Place>();
 
   /**
-   * Returns the subscriptions that have yet to get their retained messages, in the form stored with
-   * the MQTT session. With `isCompact`, start offsets that equal those of the previous entry are
-   * omitted; older brokers cannot read that form.
+   * Serializes the pending lookups of retained messages, to be saved with the MQTT session. With
+   * `isCompact`, an entry omits the offsets at which its subscription began (`before`) if the
+   * previous entry has the same ones. Older brokers cannot read that form.
    */
   stored(isCompact: boolean): Progress['retained'] {
     return [...this.#queries].map(({ filter, after, before }, at, all) =>
@@ -70,8 +70,9 @@ export class RetainedBacklog {
   }
 
   /**
-   * Whether a record must wait, because a new subscription has yet to get the older retained
-   * message with the same MQTT topic name. If so, that subscription is served first.
+   * Whether the delivery of `record` must wait, because a new subscription may have yet to get an
+   * older retained message with the same MQTT topic name. If so, fetching that message gets
+   * priority.
    */
   hold(record: Place): boolean {
     if (this.#queries.size === 0 || this.#holders(record).length === 0) return false;
@@ -86,9 +87,9 @@ export class RetainedBacklog {
   }
 
   /**
-   * Chooses the subscriptions whose retained messages are fetched in the next request. A request
-   * has one set of offsets and one paging cursor. So all must have begun at the same offsets, and
-   * all but the first must be at their first page.
+   * Chooses the subscriptions whose retained messages are fetched together in the next request.
+   * They must all have subscribed at the same log offsets. Only the first may already have received
+   * some of its retained messages, because the request has just one paging cursor.
    */
   nextRound(): Query[] {
     const urgent = new Set([...this.#held.values()].flatMap((held) => this.#holders(held)));

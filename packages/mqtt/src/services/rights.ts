@@ -33,9 +33,10 @@ export class MqttRights {
     topics: readonly string[],
   ): ApiError | undefined {
     const access = this.#access;
-    // Normally, permission for some of the filter's MQTT topics is enough, as each delivery is
-    // checked too. But `acl.mode=learn` must log all missing permissions, and does not log
-    // deliveries, so there the whole filter is checked.
+    // Normally a client may subscribe to `a/#` even if it may only read `a/b`, because each
+    // delivery is authorized too. `acl.mode=learn`, which logs missing permissions instead of
+    // enforcing them, does not check deliveries. So in that mode, check the permission for all of
+    // `a/#` here.
     const extent = access.mode === 'learn' ? 'all' : 'some';
     const holds = (topic: string): boolean =>
       access.holdsMqtt(caller, 'subscribe', { filter, topic, extent });

@@ -80,11 +80,12 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
 export class SessionStore {
   /** The QoS 2 messages that the next `save` hands to the session's coordinator, to be written to their topics. */
   readonly outbox: OutboxEntry[] = [];
-  /** The topics of the QoS 2 messages whose PUBREL the next `save` stores. */
+  /** The Relevo topics of the QoS 2 messages for which the client has sent PUBREL since the session was last saved. */
   readonly releasedTopics: string[] = [];
   /**
-   * Whether `save` also stores the MQTT session's subscriptions. Set it while they are changing. If
-   * only the offsets were saved, a resumed session would have old subscriptions, and skip messages.
+   * Whether `save` stores the MQTT session's subscriptions along with its read offsets. Set it
+   * during a SUBSCRIBE or UNSUBSCRIBE, so that the stored offsets always match the stored
+   * subscriptions.
    */
   isSavingSubscriptions = false;
   readonly #session: Stateful;

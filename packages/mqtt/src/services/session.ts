@@ -242,9 +242,9 @@ export class Session implements DeviceSession {
     this.receiver = undefined;
     if (this.isDetached) return;
     this.#closing = this.#close(farewell);
-    // If the connection broke while this broker was stalled, drop its queued requests. The device
-    // may have reconnected under another client id and published newer retained messages, which the
-    // queued ones would overwrite.
+    // If the connection broke while this process was frozen, drop the client's queued packets. The
+    // device may have reconnected elsewhere, under another client id, and published newer retained
+    // messages. Its queued PUBLISH packets would overwrite those with old values.
     if (farewell.sendsWill && this.#hasRetained && !this.isConfirmedSince(-Infinity))
       this.fail(sessionLost());
   }
@@ -282,8 +282,8 @@ export class Session implements DeviceSession {
   ): Promise<void> {
     const all = group.flatMap(({ items }) => items);
     const hasShared = all.some(({ filter }) => isShared(filter));
-    // Pause deliveries, as none may precede its SUBACK. A shared subscription can start delivering
-    // during `change`, so pause now. For ordinary ones, pausing after `change` is early enough.
+    // A subscription's messages must not be sent before its SUBACK. A shared subscription can
+    // receive messages while it is still being set up, so in that case pause deliveries right away.
     this.#isSubscribing = hasShared;
     this.#store.isSavingSubscriptions = true;
     const outcomes = await change(all);

@@ -136,8 +136,9 @@ class Share implements Receiver {
   async #open(name: string): Promise<void> {
     const { coordinators, connections, expirySeconds, nodeId } = this.#deps;
     const before = await coordinators.call(name, 'read', { clientId: name });
-    // If no stored session has this shared subscription any more, discard the subscription's old
-    // state (`cleanStart`), so that its next subscriber gets no old messages.
+    // Ask all coordinators whether any MQTT session still has this shared subscription. If none
+    // has, discard the subscription's stored offsets, so that the new subscriber gets no old
+    // messages.
     const subscribed = await Promise.all(coordinators.callEach('isSubscribed', { filter: name }));
     const session = await connections.open(CLUSTER, {
       clientId: name,
@@ -145,8 +146,8 @@ class Share implements Receiver {
       cleanStart: !subscribed.includes(true),
       expirySeconds,
       receiveMaximum: IN_FLIGHT_MAX,
-      // Give up if another connection has opened the shared subscription's session since it was
-      // read above, because the decision on `cleanStart` would be out of date.
+      // Take over the shared subscription's internal session only if nobody has connected to it
+      // since it was read above. Otherwise `cleanStart` could discard offsets that are now in use.
       mayReplace: (previous) =>
         isSameConnection(previous.connection, before?.client.connection) &&
         brokerOfShare(this.#deps, previous) === nodeId,

@@ -13,7 +13,7 @@ export interface Subscription {
   options: StoredSubscription;
 }
 
-/** The interface through which a partition's reader (`Feed`) serves an MQTT session. It never re-enters the feed. */
+/** An MQTT session, as seen by the partition reader (`Feed`). These methods must not call back into that reader. */
 export interface Subscriber {
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   /**

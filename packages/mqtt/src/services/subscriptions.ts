@@ -90,8 +90,9 @@ export class Subscriptions {
   }
 
   /**
-   * Stops receiving from all shared subscriptions, which stay stored in the session. Other members
-   * get what the device has not acknowledged.
+   * Leaves all shared subscriptions when the client disconnects, so that its unacknowledged
+   * messages go to other subscribers. The stored session keeps the subscriptions for the next
+   * connection.
    */
   close(): void {
     for (const member of this.#members) member.leave();
