@@ -1,6 +1,6 @@
 import { kubernetesDomainOf } from './host-port.ts';
 
-/** The nodes of a cluster start one after the other, normally within this time. */
+/** How much later than this node the other nodes of a cluster may normally start. */
 const START_SPREAD_MS = 10_000;
 /** How far apart Kubernetes pods may start. They wait for images and volumes, and DNS caches failed lookups. */
 const POD_START_SPREAD_MS = 90_000;
@@ -10,8 +10,8 @@ export const mayBeStartingPod = (address: string, waitedMs: number): boolean =>
   waitedMs < POD_START_SPREAD_MS && kubernetesDomainOf(address) !== undefined;
 
 /**
- * The log level for reporting unreachable nodes: `info` while they may still be starting, then
- * `warn`. If `clusterAddress` (of any node) is a Kubernetes pod, starting may take longer.
+ * The log level for reporting an unreachable node: `info` while it may still be starting, then
+ * `warn`. Nodes get more time on Kubernetes, which is detected from any node's `clusterAddress`.
  */
 export const absenceLevel = (waitedMs: number, clusterAddress = ''): 'info' | 'warn' =>
   waitedMs < START_SPREAD_MS || mayBeStartingPod(clusterAddress, waitedMs) ? 'info' : 'warn';

@@ -11,7 +11,7 @@ const decoder = new TextDecoder();
 
 export const utf8Encode = (text: string): Uint8Array => encoder.encode(text);
 export const utf8Decode = (bytes: Uint8Array): string => decoder.decode(bytes);
-/** Encodes as much of `text` as fits. If `read` is less than its length, it did not fit. */
+/** Writes `text` to `into` as UTF-8. If the returned `read` is below `text.length`, the buffer was too small. */
 export const utf8EncodeInto = (
   text: string,
   into: Uint8Array,

@@ -15,7 +15,10 @@ export class ConnectionHolds {
   readonly #holdsMs = new Map<Call, number>();
   #isSilent = false;
 
-  /** Creates the handle with which a call keeps its connection open despite missed pings. `find` returns the call. */
+  /**
+   * Creates the `CallHold` with which an RPC handler keeps its connection open while the client
+   * answers no pings. `find` looks up the handler's call.
+   */
   of(find: () => Call | undefined): CallHold {
     return {
       allowSilence: (ms) => {

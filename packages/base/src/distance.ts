@@ -1,6 +1,6 @@
 /** Lengthens the timeouts between nodes for clusters with a high network round-trip time. */
 
-/** The round trips until a new connection's first response, including the TCP, TLS and login handshakes. */
+/** How many round trips a new connection needs for TCP, TLS, authentication and its first request. */
 const FIRST_ANSWER_ROUND_TRIPS = 7;
 
 export interface DistanceDeps {

@@ -668,10 +668,10 @@ export class ApiError extends Error {
   }
 }
 
-/** The message of any thrown value. Applications can throw anything, even what has no text. */
+/** Returns a message for any thrown value, even one that is not an Error or cannot be converted to a string. */
 export function messageOf(thrown: unknown): string {
   try {
-    // Node.js fails like this if no address of a host can be reached.
+    // Node.js throws an AggregateError without a message if it cannot connect to any IP of a host.
     if (thrown instanceof AggregateError && thrown.message === '')
       return thrown.errors.map(messageOf).join('; ');
     const hasMessage = typeof thrown === 'object' && thrown !== null && 'message' in thrown;

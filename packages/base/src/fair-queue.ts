@@ -10,7 +10,7 @@
 import { DeadlineQueue } from './deadline-queue.ts';
 import { Fifo } from './fifo.ts';
 
-/** The longest that a client is made to wait for having had one slow item. The cause may just be a GC pause. */
+/** Limits how long a client must wait after one slow request, which may have been slow only due to a GC pause. */
 const PENALTY_MAX_MS = 500;
 
 interface Owner<Item> {
@@ -23,7 +23,10 @@ interface Owner<Item> {
 
 export class FairQueue<Item> {
   readonly #items = new Fifo<Item>();
-  /** The sub-queues, such as one per user. An empty one stays until its next turn, to remember the time it used. */
+  /**
+   * One sub-queue per owner, such as a user. An empty sub-queue is removed only when its next turn
+   * comes. Otherwise an owner could reset its used time by queuing one item at a time.
+   */
   readonly #owners = new Map<string, Owner<Item>>();
   readonly #order = new DeadlineQueue<Owner<Item>>((one, other) => one.arrival < other.arrival);
   #arrivals = 0;
@@ -64,8 +67,9 @@ export class FairQueue<Item> {
     const chargedMs = Math.min(costMs, PENALTY_MAX_MS / this.#owners.size);
     owner.virtualMs += chargedMs;
     this.#order.set(owner, owner.virtualMs);
-    // A new owner of items (such as a user) starts at `#virtualMs`, and the lowest virtual time is
-    // served first. Advance `#virtualMs`, or a steady flow of new owners would starve the others.
+    // The owner (such as a user) with the least used time is served first, and new owners start
+    // with `#virtualMs` as their used time. Raise that value, or a steady flow of new owners would
+    // always be served before the existing ones.
     if (owner.isNew) this.#virtualMs += chargedMs / (this.#size + 1);
     owner.isNew = false;
     owner.queue.charge(costMs);

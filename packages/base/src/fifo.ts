@@ -1,4 +1,4 @@
-/** A queue with a fast `shift`. */
+/** A first-in, first-out queue. Unlike an array's, its `shift` takes amortized constant time. */
 export class Fifo<Item> {
   #items: (Item | undefined)[] = [];
   #head = 0;
@@ -30,7 +30,7 @@ export class Fifo<Item> {
   shift(): Item | undefined {
     const item = this.#items[this.#head];
     if (item === undefined) return undefined;
-    // Drop the reference: an item may hold a megabyte of records.
+    // Clear the slot, so that the item, which may be large, can be garbage-collected.
     this.#items[this.#head++] = undefined;
     if (this.#head >= 64 && this.#head * 2 >= this.#items.length) {
       this.#items = this.#items.slice(this.#head);

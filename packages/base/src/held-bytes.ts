@@ -4,7 +4,7 @@
  * disconnected.
  */
 
-/** The most memory for the incomplete requests of all clients, besides the system's socket buffers. */
+/** The memory limit for the partly received requests of all clients. Kernel socket buffers are not counted. */
 const HELD_BYTES_MAX: number = 256 * 1024 * 1024;
 
 export interface Holder {
@@ -31,7 +31,7 @@ export class HeldBytes {
     else this.add(client, bytes - (this.#held.get(client) ?? 0));
   }
 
-  /** The client holds nothing any more, or is gone. */
+  /** Stops counting a client's buffered bytes towards the memory limit. */
   remove(client: Holder): void {
     this.#bytes -= this.#held.get(client) ?? 0;
     this.#held.delete(client);

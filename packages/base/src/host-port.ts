@@ -18,10 +18,10 @@ export function parseHostPort(text: string): HostPort | undefined {
   return host === undefined || port > PORT_MAX ? undefined : { host, port };
 }
 
-/** Whether DNS decides where `host:port` leads. It does not for an IP address or `localhost`. */
+/** Whether the host in `host:port` is a DNS name, as opposed to an IP address or `localhost`. */
 export const hasHostName = (address: string): boolean =>
   !/^(localhost|[\d.]+|\[.*\]):\d+$/i.test(address);
 
-/** For a pod's address `POD.SERVICE.NAMESPACE.svc…:PORT`, the domain from `NAMESPACE` on. */
+/** Extracts `NAMESPACE.svc…` from a pod's address `POD.SERVICE.NAMESPACE.svc…:PORT`. Undefined for other forms. */
 export const kubernetesDomainOf = (address: string): string | undefined =>
   /^[^.]+\.[^.]+\.([^.]+\.svc(?:\.[^:]*)?):\d+$/.exec(address)?.[1];

@@ -102,6 +102,6 @@ export function uuidFromBytes(bytes: Uint8Array): Uuid {
 /** `orders-3`: the name of a partition in logs, errors and on disk. */
 export const partitionName = (topic: string, partition: number): string => `${topic}-${partition}`;
 
-/** Builds `ID@CLUSTER`, which is unique across clusters. With an undefined `id`, the result matches no node. */
+/** Returns `NODE_ID@CLUSTER_ID`, which identifies a node across clusters. A missing id is written as `unknown`. */
 export const nodeName = (clusterId: string, id: number | undefined): string =>
   `${id ?? 'unknown'}@${encodeURIComponent(clusterId)}`;

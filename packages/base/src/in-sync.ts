@@ -2,12 +2,12 @@
 import type { BrokerId } from './ids.ts';
 
 export interface RackRule {
-  /** The topic's `min.insync.racks`. It applies in full even if the replicas are on fewer racks than that. */
+  /** The topic's `min.insync.racks`. It is not lowered for a partition whose replicas span fewer racks. */
   readonly minRacks: number;
   readonly brokers: ReadonlyMap<BrokerId, { readonly rack: string }>;
 }
 
-/** Whether a record may be acknowledged once these replicas have it. */
+/** Whether the replicas on the brokers `ids` satisfy both `min.insync.replicas` and `min.insync.racks`. */
 export const isEnoughInSync = (
   ids: readonly BrokerId[],
   minIsr: number,
@@ -35,7 +35,7 @@ export function racksOf(ids: Iterable<BrokerId>, { brokers }: Pick<RackRule, 'br
   return racks;
 }
 
-/** For example: `1 rack (broker 1 in a, broker 2 without broker.rack), but min.insync.racks is 2`. */
+/** Returns error text such as `1 rack (broker 1 in a, broker 2 in a), but min.insync.racks is 2`. */
 export function describeRackShortage(ids: readonly BrokerId[], rule: RackRule): string {
   const { length } = racksOf(ids, rule);
   const places = ids.map((id) => {

@@ -44,14 +44,17 @@ export function isOlderCopy(incarnations: readonly string[], known: string): boo
 export const startOf = (directoryId: string, incarnation: string): string =>
   numberOfStart(incarnation) === undefined ? '' : `${directoryId}/${incarnation}`;
 
-/** Returns the later of two broker runs (`DIRECTORY_ID/INCARNATION`), or `told` if their directories differ. */
+/**
+ * Takes the ids (`DIRECTORY_ID/INCARNATION`) of two runs of a broker process, and returns the more
+ * recent one. Runs on different data directories cannot be compared, so `told` wins then.
+ */
 export function laterStart(seen: string, told: string): string {
   const [directoryId = '', incarnation = ''] = told.split('/');
   const seenNumber = numberOfStart(incarnationAmong(seen, directoryId)) ?? 0;
   return (numberOfStart(incarnation) ?? 0) > seenNumber ? told : seen;
 }
 
-/** Finds a directory's incarnation in a space-separated list of `DIRECTORY_ID/INCARNATION`; empty if absent. */
+/** Returns the INCARNATION for `directoryId` from space-separated `DIRECTORY_ID/INCARNATION` pairs, or ''. */
 export function incarnationAmong(starts: string, directoryId: string): string {
   const start = starts.split(' ').find((one) => one.startsWith(`${directoryId}/`));
   return start?.slice(directoryId.length + 1) ?? '';

@@ -1,7 +1,4 @@
-/**
- * Size limits that packages share: a batch that one part accepts must also fit everywhere else, to
- * be stored, replicated and sent to consumers.
- */
+/** Size limits shared by all packages, so that any accepted batch can also be stored, replicated and fetched. */
 
 /** The largest record batch in bytes, including its header, however high `max.message.bytes` is. */
 export const BATCH_BYTES_MAX: number = 32 * 1024 * 1024;
@@ -16,10 +13,10 @@ export const RPC_MESSAGE_BYTES_MAX: number = BATCH_BYTES_MAX + 8 * 1024 * 1024;
 export const EARLIER_BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
 export const EARLIER_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
 
-/** The longest text that all versions of the Kafka protocol can carry. No client may store a longer one. */
+/** The size limit for strings that clients store. Older Kafka protocol versions encode their length in an int16. */
 export const TEXT_BYTES_MAX = 32_767;
 
-/** The largest batch that a coordinator writes. It fits the state of the largest group, and related records. */
+/** The size limit for one batch of a coordinator's state records. It has room for the largest group's state. */
 export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
 
 /** The most write receipts that one `Admin.VerifyReceipts` request may ask to verify. */

@@ -1,18 +1,17 @@
 /**
- * A node that stalls again and again cannot tell a dead peer from its own slowness, and its peers
- * may share its machine. So it waits longer before it gives up on them (local health in
- * "Lifeguard", Dadgar et al., 2018). It measures stalls by how late its timers run.
+ * Lengthens a node's failure-detection timeouts while the node is overloaded, so that it does not
+ * mistake its own slowness for dead peers ("Lifeguard", Dadgar et al., 2018).
  *
- * The stalls are added up, because a call between nodes takes many turns of their event loops: on a
- * busy machine each turn is a little late, and the call takes seconds.
+ * A timer that fires late reveals a stall of the event loop. Recent stalls are added up, because a
+ * call between nodes takes many event-loop turns, so even short stalls can delay it by seconds.
  */
 import type { Ports, Timers } from './ports.ts';
 
 /** The event loop counts as stalled if a timer fires more than this late. */
 const STALL_MS = 50;
-/** This many of the longest stalls are ignored, because they may be one-off freezes. */
+/** How many of the longest event-loop stalls are ignored as outliers when judging whether the node is overloaded. */
 const STALLS_IGNORED = 2;
-/** An overloaded node multiplies its timeouts by its recent event-loop stall time divided by this value. */
+/** Converts recent event-loop stalls to a factor for timeouts: stalls that add up to 3 × `STEP_MS` triple them. */
 const STEP_MS = 150;
 /** A stall is forgotten after this time. */
 const WINDOW_MS = 20_000;
@@ -20,7 +19,7 @@ const WINDOW_MS = 20_000;
 const SHORT_STALLS_FACTOR_MAX = 8;
 const LONG_STEP_MS = 75;
 const FACTOR_MAX = 24;
-/** For this long after any stall, elections wait at least `ONSET_FACTOR` times as long. */
+/** For this long after an event-loop stall, election timeouts are multiplied by at least `ONSET_FACTOR`. */
 const ONSET_MS = 1_000;
 const ONSET_FACTOR = 4;
 /** A node logs a warning once event-loop stalls have made it lengthen its timeouts by this factor. */
@@ -61,7 +60,7 @@ export class LocalHealth {
     };
   }
 
-  /** The factor by which failure-detection timeouts are stretched, from 1 (healthy) to 24. */
+  /** The multiplier for failure-detection timeouts: 1 while this node is healthy, and up to 24 under overload. */
   get timeoutFactor(): number {
     return this.#factor;
   }
@@ -82,7 +81,8 @@ export class LocalHealth {
 
   #observe(dueMs: number, nowMs: number): void {
     const stalls = this.#stalls;
-    // One stall makes many timers late, and counts once.
+    // One event-loop stall delays many timers. To count it only once, ignore the part of this
+    // timer's delay that the last recorded stall already covers.
     const lateMs = nowMs - Math.max(dueMs, stalls.at(-1)?.endMs ?? -Infinity);
     if (lateMs > STALL_MS) stalls.push({ endMs: nowMs, lateMs });
     while (nowMs - (stalls[0]?.endMs ?? nowMs) > WINDOW_MS) stalls.shift();

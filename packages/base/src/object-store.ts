@@ -29,7 +29,7 @@ export interface ByteRange {
   readonly position: number;
   /** The number of bytes to read, at least 1. */
   readonly length: number;
-  /** A buffer of `length` bytes that the result may use. It may still be written to after the read has failed. */
+  /** An optional buffer of `length` bytes to read into. The store may still write to it after a failed read. */
   readonly into?: Uint8Array | undefined;
 }
 

@@ -69,7 +69,7 @@ export interface TokenVerifier {
 }
 
 export interface CertificateExpiry {
-  /** `ca` for a root CA's certificate; `certificate` for the node's own or an intermediate CA's. */
+  /** `ca` if a root CA's certificate expires, or `certificate` if the node's own or an intermediate one does. */
   readonly kind: string;
   /** When the certificate expires, in ms since 1970. */
   readonly expiresMs: number;
@@ -98,9 +98,9 @@ export class DiskError extends Error {
 }
 
 /**
- * An open file. `write` is synchronous and goes to the page cache (1.6 µs for 4 KiB, an eighth of
- * the asynchronous call). Only `datasync` makes data durable; it runs off the event loop. After a
- * failed write or `datasync`, the owner must not write through this handle again (invariant L3).
+ * An open file. `write` is synchronous, because a write to the page cache costs an eighth of an
+ * asynchronous call. Data is durable only after `datasync`. After a failed write or `datasync`, the
+ * file's content is unknown, so this handle must not be written to again (invariant L3).
  */
 export interface DiskFile {
   readonly path: string;
@@ -111,8 +111,8 @@ export interface DiskFile {
   /** Writes all `bytes` at `position`, or throws a DiskError. */
   write(bytes: Uint8Array, position: number): void;
   /**
-   * Like `write`, but off the event loop, which a blocked disk would stop. Until it has settled,
-   * `bytes` must not change, and the file must not be truncated or get other bytes at that place.
+   * An asynchronous `write`, so that a hung disk cannot block the event loop. Until it settles, do
+   * not modify `bytes`, truncate the file, or write different data to the same byte range.
    */
   writeOffLoop?(bytes: Uint8Array, position: number): Promise<void>;
   /**
@@ -188,7 +188,7 @@ export interface Disk {
   syncDirectoryNow(directory: string): void;
   /** Bytes available to us on the file system of `path`. */
   freeBytes(path: string): number;
-  /** The bytes in use on the file system of `path`, plus `freeBytes`. */
+  /** The usable size of the file system that holds `path`: its used bytes plus the free bytes available to us. */
   capacityBytes(path: string): number;
   /** Locks the directory for this process until `release`. Throws LOCKED if another one has it. */
   lock(directory: string): { release(): void };
@@ -259,7 +259,7 @@ export interface QueueLimit {
   onChange(bytes: number, reset: () => void): void;
 }
 
-/** The sending side of a stream, for client and server. */
+/** The handle with which a client or a server sends messages on a streaming RPC. */
 export interface MessageStream<Out> {
   /**
    * Queues a message. False means that the stream's buffer is full: the message was still queued,
@@ -306,7 +306,7 @@ export interface StreamEvents<In> {
 }
 
 export interface CallOptions {
-  /** Counted from the call. When it passes, the call fails with DEADLINE_EXCEEDED. */
+  /** The timeout, measured from the start of the call. After it, the call fails with DEADLINE_EXCEEDED. */
   readonly deadlineMs: number;
 }
 
@@ -329,12 +329,15 @@ export interface Channel {
     events: StreamEvents<Response>,
   ): MessageStream<Request>;
   /**
-   * Returns the `nodeName` of the node expected at this address; undefined accepts any. With stale
-   * DNS, the IP address may belong to a different node. So if a response does not confirm the name,
-   * the channel resolves the host again, and reconnects if the IP address has changed.
+   * Returns the node (`ID@CLUSTER`) that should be at this address, or undefined if any will do. If
+   * a response does not confirm that identity, DNS may have been stale. The channel then resolves
+   * the host again, and reconnects if its IP address has changed.
    */
   expectedNode?: () => string | undefined;
-  /** Returns the ids of the broker runs that the client has seen, for the header `relevo-seen-starts`. */
+  /**
+   * Returns the header `relevo-seen-starts`. A broker gets a new id at each process start, and
+   * clients send back the ids they know, so that it can detect a disk restored from an old copy.
+   */
   seenStarts?: () => string;
   /** Ends all calls and streams with CANCELLED. */
   close(): void;
@@ -348,7 +351,7 @@ export interface TlsPeer {
   readonly rejection?: string;
 }
 
-/** The verified facts about a connection's peer. It is the same object for as long as the connection lives. */
+/** The IP address and TLS identity of a connection's peer. All requests on the connection share this object. */
 export interface Origin {
   /** The client's IP address, from the connection itself or from a trusted proxy. */
   readonly host: string;
@@ -367,14 +370,14 @@ export interface CallHold {
 /** What a handler knows about a call besides its message. */
 export interface CallContext {
   readonly origin: Origin;
-  /** The headers `authorization` and `client-id`. */
+  /** The call's `authorization` header. */
   readonly authorization?: string | undefined;
   readonly clientId?: string | undefined;
   /** The header `relevo-cluster-id`: the percent-encoded id of the cluster that the call is meant for. */
   readonly expectedCluster?: string | undefined;
   /**
-   * The header `relevo-seen-starts`: the ids of the broker runs that the client has seen. If a
-   * broker's disk has no record of such a run, the disk was restored from an old copy.
+   * The header `relevo-seen-starts`. A broker saves a new id on disk at each process start, and
+   * clients send back the ids they know. If its disk lacks one, it was restored from an old copy.
    */
   readonly seenStarts?: string | undefined;
   /** The caller's address, for logs. */
@@ -384,12 +387,12 @@ export interface CallContext {
   /** The name of the listener that received the call. */
   readonly listener: string;
   readonly principal: Principal;
-  /** Tells the transport that the caller has authenticated as a cluster node, so it does not count as a client. */
+  /** Call this when the peer has authenticated as a cluster node, to exempt it from the limits for clients. */
   readonly onProved?: () => void;
   /** Whether the caller has given up, or its connection has broken. */
   readonly isCancelled?: () => boolean;
   readonly hold?: CallHold;
-  /** For calls of clients: when their headers were read, on the monotonic clock. */
+  /** When the server read the call's headers, on the monotonic clock. Set only for client-facing methods. */
   readonly arrivedMs?: number;
 }
 
@@ -407,7 +410,7 @@ export type BidiHandler<Request, Response> = (
   context: CallContext,
 ) => StreamEvents<Request>;
 
-/** A method with its handler, without their message types. Made by `route`. */
+/** An RPC method paired with its handler. Create it with `route()`, which checks and erases the message types. */
 export type Route = {
   /**
    * A check that runs before any message of a call is read. It returns the context to pass to the
@@ -472,8 +475,8 @@ export interface Transport {
   /** Returns a channel that connects on first use. A node outside the `expected` cluster counts as unreachable. */
   dial(address: string, expected?: ExpectedCluster): Channel;
   /**
-   * Rejects with an Error that names the address if it is in use. `name` (default: empty) is passed
-   * to the handlers, so that several listeners can share the same routes.
+   * Serves `routes` on `address`, or rejects if the address is in use. Handlers get `name`
+   * (default: empty) as `CallContext.listener`, to tell which listener a call came through.
    */
   listen(address: string, routes: readonly Route[], name?: string): Promise<Listener>;
   probe(address: string, timeoutMs: number): Promise<ProbeResult>;
@@ -510,7 +513,7 @@ export interface Socket {
 }
 
 export interface SocketEvents {
-  /** The receiver owns the bytes. */
+  /** Called with received bytes. The socket does not reuse the buffer, so the handler may keep it. */
   onBytes(bytes: Uint8Array): void;
   /** Called when part of a WebSocket message has arrived. Only complete messages are passed to `onBytes`. */
   onProgress?(): void;
@@ -525,12 +528,12 @@ export type SocketHandler = (socket: Socket) => SocketEvents;
 /** Whether a connection that starts with these bytes uses a protocol. Undefined: more are needed. */
 export type ProtocolMatcher = (firstBytes: Uint8Array) => boolean | undefined;
 
-/** A listener's connections may also come as WebSockets. Its handler sees no difference. */
+/** Options for a TCP listener that also accepts WebSockets. Its handler gets both as a plain `Socket`. */
 export interface WebSocketOptions {
   /** The accepted WebSocket subprotocols, the preferred one first. Clients must offer one of them. */
   readonly subprotocols: readonly [string, ...string[]];
   readonly messageBytesMax: number;
-  /** Why a request with these headers is forbidden; undefined: it is not. */
+  /** Checks the headers of a WebSocket upgrade request. Returns the reason to refuse it, or undefined to accept. */
   readonly refusal: (
     headers: Readonly<Record<'origin' | 'host', string | undefined>>,
   ) => string | undefined;
@@ -557,7 +560,7 @@ export interface Sockets {
     matches?: ProtocolMatcher,
     webSocket?: WebSocketOptions,
   ): Promise<Listener>;
-  /** Rejects with an Error that names the address if nobody accepts the connection in time. The simulator has no TLS. */
+  /** Opens a TCP connection, or rejects if that does not succeed in time. The simulator does not support `tls`. */
   connect(
     address: string,
     timeoutMs: number,
@@ -595,8 +598,8 @@ export interface Metrics {
     labels?: Readonly<Record<string, string>>,
   ): Histogram;
   /**
-   * A metric that is computed when it is scraped. `read` must be fast and must not throw. Its values
-   * must have different labels; it may return none. Call this once per name. Default type: gauge.
+   * Registers a metric (default type: gauge) whose values `read` computes at each scrape, one per
+   * label set. `read` must be fast and must not throw. Call this only once for each name.
    */
   measure(
     name: string,
@@ -616,7 +619,7 @@ export interface Memory {
   give(bytes: Uint8Array): void;
 }
 
-/** All ports of a node. */
+/** The interfaces through which a node does all I/O, so that the simulator can replace them. */
 export interface Ports {
   readonly clock: Clock;
   readonly timers: Timers;

@@ -1,6 +1,6 @@
 /** Escapes control characters in untrusted text, so that it is safe to print to a terminal. */
 
-/** Escape codes, line breaks, and what changes the direction of writing. */
+/** Matches control characters such as ESC, line breaks, and Unicode's bidirectional text controls. */
 const CONTROL = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
 const SHORT: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 

@@ -28,7 +28,7 @@ const TIME_UNITS: readonly (readonly [RegExp, number])[] = [
 const ISO_DURATION = /^P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?$/i;
 const ISO_UNITS_MS = [MS.w, MS.d, MS.h, MS.min, MS.s];
 
-/** Helm templates write 86400000 as 8.64e+07. */
+/** Matches a decimal number. Exponents are allowed, because Helm templates write 86400000 as 8.64e+07. */
 const DECIMAL = /^[+-]?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i;
 const GROUPED = /^[+-]?[1-9]\d{0,2}([,._'’\s])\d{3}(?:\1\d{3})*$/;
 /** Matches ambiguous numbers such as 1.500: the separator is a decimal point in some countries, but not in others. */
@@ -39,7 +39,8 @@ export function parseNumber(given: string, unit = ''): number | undefined {
   const text = given.trim();
   const [, whole, rest] = THOUSANDS_OR_FRACTION.exec(text) ?? [];
   if (whole !== undefined) {
-    // Suggest 1.5 for 1.500, and 1.2340 for 1.234: exactly three decimals would be ambiguous again.
+    // Before exactly three digits, a dot could be a thousands separator. So the error suggests
+    // writing the fraction with fewer or more digits: 1.5 for 1.500, or 1.2340 for 1.234.
     const fraction = rest?.endsWith('0') ? Number(`${whole}.${rest}`) : `${whole}.${rest}0`;
     throw new AmbiguityError(
       `${text}${unit} is ambiguous: write ${whole}${rest}${unit} or ${fraction}${unit}`,
@@ -86,7 +87,7 @@ function parseSize(given: string): number | undefined {
   return counted((parseNumber(amount, unit) ?? NaN) * (binary === '' ? 1000 : 1024) ** power);
 }
 
-/** Rounds an amount. Returns undefined if rounding would turn it into 0, which often means "never" or "none". */
+/** Rounds to an integer. Gives undefined for an amount such as 0.3, because 0 often switches a setting off. */
 function counted(amount: number): number | undefined {
   const whole = Math.round(amount);
   return Number.isSafeInteger(whole) && (whole > 0 || amount === 0) ? whole : undefined;

@@ -1,6 +1,6 @@
 /** Rights, and the rules that grant or deny them: Kafka's ACLs, and roles. */
 
-/** Kafka's ACL resource types, in the order of their codes from 2. No operation checks rules for the last two. */
+/** Kafka's ACL resource types; each one's wire code is its index + 2. Relevo does not enforce the last two. */
 export const KAFKA_RESOURCE_TYPES = [
   'topic',
   'group',
@@ -43,10 +43,10 @@ export const CLUSTER_NAME = 'kafka-cluster';
 /** The user name of callers that have not logged in. */
 export const ANONYMOUS_NAME = 'ANONYMOUS';
 
-/** The facts about a caller that ACLs check. They are stored with work that a broker later does on its behalf. */
+/** A caller's identity for ACL checks. It can be stored, to authorize work that is done later for that caller. */
 export interface Actor {
   readonly user: string;
-  /** The roles from the claim in the caller's token. */
+  /** The roles listed in the caller's OAuth token. */
   readonly roles: readonly string[];
   readonly isAdmin: boolean;
   /** The client's IP address, or an empty string if it is unknown. */

@@ -9,8 +9,8 @@ export class EncodingError extends Error {
 }
 
 /**
- * The text of a whole file, without byte order mark. Bytes that are not text throw an EncodingError that names the
- * line; with `lenient` they become U+FFFD.
+ * Decodes a UTF-8 or UTF-16 file, and strips its byte order mark. Invalid bytes cause an
+ * EncodingError with their line number or, with `lenient`, are replaced by U+FFFD.
  */
 export function savedText(
   bytes: Uint8Array,
@@ -36,7 +36,7 @@ export function markedEncoding([first, second, third]: Uint8Array): Encoding | u
   return first === 0xfe && second === 0xff ? 'utf-16be' : undefined;
 }
 
-/** Detects UTF-16 without a byte order mark. The text must start and end with ASCII, which has zero bytes. */
+/** Detects UTF-16 without a byte order mark. This works only if the first and last characters are ASCII. */
 export const unmarkedUtf16 = (bytes: Uint8Array): Encoding | undefined =>
   (['utf-16le', 'utf-16be'] as const).find((encoding) =>
     /^[\t-~].*[\t-~]$/s.test(plainText(bytes, encoding) ?? ''),

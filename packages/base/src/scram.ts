@@ -1,10 +1,10 @@
 /**
- * What clients and brokers both compute for SCRAM (RFC 5802, RFC 7677). As in Kafka, a password is
- * hashed as its UTF-8 bytes, without SASLprep.
+ * SCRAM key derivation (RFC 5802, RFC 7677), shared by clients and brokers. As in Kafka, a password
+ * is hashed as its UTF-8 bytes, without SASLprep normalization.
  */
 import type { Cryptography, HashName } from './ports.ts';
 
-/** The SCRAM mechanisms, in the order of Kafka's codes, from 1. */
+/** The SCRAM mechanisms. Each one's code in the Kafka protocol is its index + 1. */
 export const SCRAM_MECHANISMS = ['SCRAM-SHA-256', 'SCRAM-SHA-512'] as const;
 export type ScramMechanism = (typeof SCRAM_MECHANISMS)[number];
 
@@ -17,7 +17,7 @@ export const hashOf = (mechanism: ScramMechanism): HashName =>
   mechanism === 'SCRAM-SHA-256' ? 'sha256' : 'sha512';
 
 export interface ScramKeys {
-  /** Proves that the client knows the password. Brokers do not keep it. */
+  /** SCRAM's ClientKey, with which a client proves that it knows the password. Brokers store only its hash. */
   readonly clientKey: Uint8Array;
   readonly storedKey: Uint8Array;
   readonly serverKey: Uint8Array;

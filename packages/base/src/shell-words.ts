@@ -8,5 +8,5 @@ export const shellWord = (word: string): string =>
 export const shellOption = (name: string, value: string): string =>
   `--${name}${value.startsWith('-') ? '=' : ' '}${shellWord(value)}`;
 
-/** In the warnings about a planned mirror, this prefix marks a line that is a shell command to fix them. */
+/** The prefix that marks a line in a mirror's warnings as a shell command for the user to run. */
 export const COMMAND_MARK = 'run: ';

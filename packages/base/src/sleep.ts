@@ -1,4 +1,4 @@
-/** Promises for waits on the Timers port. */
+/** Promise-based sleep functions that use the injected `Timers` instead of the global `setTimeout`. */
 import type { Timers } from './ports.ts';
 
 /** Resolves after `delayMs` (≥ 0). It always sets a timer, also for 0, and cannot be cancelled. */
@@ -9,6 +9,6 @@ export const sleep = (timers: Timers, delayMs: number): Promise<void> =>
 export const nextTurn = (timers: Timers): Promise<void> =>
   new Promise((resume) => timers.soon(resume));
 
-/** Waits for a computed delay, which may be negative. Below 1 ms, it waits only for the next turn of the event loop. */
+/** Sleeps for `delayMs`. If that is below 1 ms, or negative, it only yields until the next event-loop turn. */
 export const sleepOrYield = (timers: Timers, delayMs: number): Promise<void> =>
   delayMs < 1 ? nextTurn(timers) : sleep(timers, delayMs);

@@ -131,7 +131,7 @@ export class StateBudgets {
   readonly #refusals = new Map<StateKind, number>();
   #totalBytes = 0;
 
-  /** `heapBytes` is the most that long-lived objects can take before the process dies. */
+  /** `heapBytes` is V8's heap limit for long-lived objects, above which the process runs out of memory. */
   constructor(heapBytes: number, deps?: Pick<Ports, 'clock' | 'logger' | 'metrics'>) {
     this.#roomBytes = Math.max(heapBytes - OWN_BYTES, heapBytes / 4);
     if (deps === undefined) return;
@@ -156,7 +156,7 @@ export class StateBudgets {
     );
   }
 
-  /** Notes that the state of a kind has grown, or with negative `bytes` that it has shrunk. */
+  /** Adds `bytes`, which may be negative, to the memory used by one kind of state, such as groups. */
   add(kind: StateKind, bytes: number): void {
     this.#used.set(kind, this.usedBytes(kind) + bytes);
     this.#totalBytes += bytes;
@@ -184,7 +184,7 @@ export class StateBudgets {
     return Math.floor(Math.max(room * SHARE_MIN, Math.min(room * STATE_KINDS[kind].share, left)));
   }
 
-  /** Names a budget for people, and says what to do when it is full. */
+  /** Returns texts for error messages: the memory budget's name with its size, and what to do when it is full. */
   describe(kind: StateKind): { readonly name: string; readonly advice: string } {
     const { noun, advice } = STATE_KINDS[kind];
     return {

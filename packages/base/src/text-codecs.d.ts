@@ -1,4 +1,4 @@
-/** The two Encoding globals that pure packages may use; every JavaScript host has them. */
+/** Declares TextEncoder and TextDecoder for packages that are compiled without the Node.js and DOM types. */
 declare class TextEncoder {
   encode(text: string): Uint8Array<ArrayBuffer>;
   encodeInto(text: string, into: Uint8Array): { readonly read: number; readonly written: number };

@@ -15,9 +15,9 @@ import { ThreadUsage, userName } from './thread-usage.ts';
 import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
 
 /**
- * The least time that client requests get per event-loop turn. Under load they get as long as the
- * broker's other work has just taken, up to `SLICE_MAX_MS`. Turns must stay short, because a write
- * needs several of them to complete.
+ * The minimum time for client requests per event-loop turn. Under load, they get as much time as
+ * the broker's other work took in the last turn, between this and `SLICE_MAX_MS`. Longer turns
+ * would raise the latency of produce requests, each of which needs several turns.
  */
 const SLICE_MIN_MS = 2;
 const SLICE_MAX_MS = 10;
@@ -28,18 +28,18 @@ const SLICE_MAX_MS = 10;
 const CALM_SLICE_MS = 20;
 const CALM_WAITING_MAX = 2;
 /**
- * If client requests overrun their time limit in an event-loop turn by this much, none is started
- * for the same time. The loop then turns quickly, so that heartbeats between nodes can complete.
+ * If client requests exceed their time limit in an event-loop turn by this many ms, the queued ones
+ * are paused for this many ms, so that heartbeats between nodes can complete.
  */
 const OVERRUN_MS = 20;
-/** After starting this many requests in a row, wait for their promise callbacks, to measure the time they took. */
+/** The most requests that may start before their promise callbacks have run and their time has been measured. */
 const UNMEASURED_MAX = 8;
 /**
- * If long-running work blocks the event loop for at least this long, all such work pauses for half
- * the time that it took. Without these pauses, calls to other nodes could time out.
+ * If a long computation (`ThreadBudget.run`) blocks the event loop for this long or more, all such
+ * computations pause for half the blocked time. Otherwise calls to other nodes could time out.
  */
 const LONG_STEP_MS = 50;
-/** The longest that long-running work is paused after it has blocked the event loop. */
+/** A computation that has blocked the event loop is paused to let other work run. This is the longest pause. */
 const PAUSE_MAX_MS = 250;
 
 /** Stands in for the client when the broker works for itself, or for all clients at once. */
@@ -54,11 +54,11 @@ export type Turnstile = (client: ThreadClient, request: string) => boolean;
 export interface ThreadBudgetDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  /** Calls `run` when the pending promises have run, before the next event. */
+  /** Calls `run` after all pending promise callbacks, but before the next timer or I/O event. */
   readonly afterPromises: (run: () => void) => void;
 }
 
-/** One or more requests of the same kind, which a client runs in a row. */
+/** A request that waits for or uses event-loop time. A connection's consecutive requests of one type share one. */
 interface Task {
   readonly client: ThreadClient;
   readonly request: string;
@@ -76,7 +76,7 @@ export class ThreadBudget {
   #queue = new FairQueue<Task>();
   #running: Task | undefined;
   #unmeasured = 0;
-  /** The time left for client requests in this event-loop turn. The running task is not yet subtracted. */
+  /** The time left for client requests in this event-loop turn, as of the start of the running request. */
   #leftMs = CALM_SLICE_MS;
   #turn: 'idle' | 'scheduled' | 'serving' = 'idle';
   /** When client requests last used up their time in an event-loop turn. Undefined if none had to wait. */
@@ -93,8 +93,9 @@ export class ThreadBudget {
   }
 
   /**
-   * Creates the function that a connection calls before each request, to ask if it may start. If
-   * that returns false, the connection must wait until `onTurn` is called, and ask again there.
+   * Returns a function that a connection calls before each request, to ask for event-loop time.
+   * After a result of false, the connection must wait for its `onTurn` callback, and ask again in
+   * it.
    */
   turnstile(onTurn: () => void): Turnstile {
     let state: 'free' | 'waiting' | 'granted' = 'free';

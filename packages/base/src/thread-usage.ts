@@ -36,7 +36,7 @@ export interface ThreadLoad {
   /** The mean time that requests waited for the event loop, not counting those that started at once. */
   readonly waitMeanMs: number;
   readonly waitMaxMs: number;
-  /** How many connections and calls wait now. */
+  /** How many connections and RPCs are currently waiting for event-loop time. */
   readonly waiting: number;
   /** The clients and request types that have used the most thread time, highest first. */
   readonly top: readonly Readonly<ClientLoad>[];

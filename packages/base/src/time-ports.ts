@@ -1,4 +1,4 @@
-/** The Clock and Timers ports. They are not in `ports.ts`, because that imports `ThreadBudget`, which needs them. */
+/** The `Clock` and `Timers` interfaces. They are kept out of `ports.ts` to avoid an import cycle. */
 
 export interface Clock {
   /** Milliseconds that never go back; may be fractional; the origin is arbitrary. */

@@ -11,7 +11,10 @@ export const TOPIC_NAME_MAX = 249;
  */
 export const TOPIC_NAME_PATTERN: string = `[A-Za-z0-9._-]{1,${TOPIC_NAME_MAX}}`;
 
-/** A name that no topic has. Asking for it makes a broker bring its metadata up to date before it answers. */
+/**
+ * The name of a topic that never exists. A broker refreshes its metadata before it reports an
+ * unknown topic, so a client can ask for this one to get up-to-date metadata.
+ */
 export const ABSENT_TOPIC = '__relevo_absent';
 
 const TOPIC_NAME = new RegExp(`^(?!\\.{1,2}$)${TOPIC_NAME_PATTERN}$`);
