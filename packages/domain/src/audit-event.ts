@@ -4,12 +4,15 @@ import type { Right } from '@relevo/base/rights';
 export const AUDIT_TOPIC = '__relevo_audit';
 
 export interface AuditEvent {
-  /** An event may be stored twice, with the same id. */
+  /** The event's unique id. Use it to deduplicate, because an event may be written to the audit log twice. */
   readonly id: string;
-  /** When it happened, or last happened, in ms since 1970. */
+  /** The time of the event in ms since 1970. If several events were merged into one, that of the last. */
   readonly timeMs: number;
   readonly node: number;
-  /** `wouldDeny`: allowed only because `acl.mode` is `learn`. `dropped`: events that could not be stored. */
+  /**
+   * The type of event. `wouldDeny` is a request that violated the ACLs, but was let through because
+   * `acl.mode` is `learn`. `dropped` reports audit events that could not be stored.
+   */
   readonly kind: 'login' | 'loginFailed' | 'denied' | 'wouldDeny' | 'change' | 'dropped';
   /** How many events were merged into this record. Fields in which they differ are left out. */
   readonly count: number;
@@ -18,11 +21,11 @@ export interface AuditEvent {
   readonly host?: string;
   readonly clientId?: string;
   readonly protocol?: string;
-  /** What was asked for. For a login, its mechanism. */
+  /** The operation that the client requested or, for a login, the authentication mechanism. */
   readonly operation?: string;
   /** The right that was missing. */
   readonly right?: Right;
-  /** The arguments of a change. */
+  /** For an event of the kind `change`, the arguments of the administrative request. */
   readonly details?: unknown;
   /** Why a login or a change failed. */
   readonly error?: string;

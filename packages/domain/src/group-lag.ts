@@ -1,7 +1,7 @@
-/** Adds up the lag of partitions and puts it in words, so that brokers, the command line and the console agree. */
+/** Sums and formats consumer lag. Brokers, the CLI and the web console share this code, to show the same figures. */
 
 export interface PartitionLag {
-  /** Undefined: nothing was committed, or the leader did not answer. */
+  /** The number of unread records. Undefined if there is no committed offset, or the leader did not answer. */
   readonly lag?: number | undefined;
   /** Set if only an upper bound of the unread records is known. */
   readonly maxLag?: number | undefined;
@@ -11,7 +11,7 @@ export interface PartitionLag {
 }
 
 export interface TotalLag {
-  /** The sum over the partitions that have a commit. */
+  /** The total number of unread records in the partitions that have a committed offset. */
   readonly lag: number;
   /** An upper bound for the total lag, set only if `lag` is not exact. Unreachable partitions are not included. */
   readonly maxLag: number | undefined;
@@ -25,7 +25,7 @@ export interface TotalLag {
   readonly unavailablePartitions: number;
 }
 
-/** A group's total lag from a broker. Fields are missing if it runs an older release, or has not measured yet. */
+/** A group's lag as a broker reports it. Fields are missing if the broker is older, or has not measured them yet. */
 export type ReportedLag = { readonly [Key in keyof TotalLag]?: number | undefined };
 
 export function totalLag(partitions: readonly PartitionLag[]): TotalLag {

@@ -1,9 +1,9 @@
-/** Where the state of groups is. Brokers and clients must agree, so that a client finds the coordinator by itself. */
+/** The internal topics with group state, and the hash by which brokers and clients map a group to a partition. */
 
-/** The leader of a group's partition coordinates the group. */
+/** The topic with the state of groups. Each group maps to one partition, whose leader is its coordinator. */
 export const GROUPS_TOPIC = '__consumer_offsets';
 
-/** The leader of a share group's partition stores which of its jobs are finished. */
+/** The internal topic that stores which records each share group has finished processing. */
 export const SHARE_STATE_TOPIC = '__share_group_state';
 
 /** The internal topic in which a mirror stores the source cluster's consumer group state, for use in a failover. */
@@ -15,6 +15,6 @@ export function groupPartition(group: string, partitionCount: number): number {
   for (let index = 0; index < group.length; index++) {
     hash = (Math.imul(31, hash) + group.charCodeAt(index)) | 0;
   }
-  // -2^31 has no positive counterpart.
+  // As in Kafka, treat -2^31 as 0, because its absolute value does not fit into an int32.
   return (hash === -(2 ** 31) ? 0 : Math.abs(hash)) % partitionCount;
 }

@@ -1,16 +1,16 @@
 /**
- * Brokers act as producers for writes with an idempotency key, MQTT QoS 2 messages and dead
- * letters, and may retry these much later than a client would. To detect such duplicates, logs must
- * not evict that producer's state before it expires. Such "lasting" producer ids have this value as
- * their last byte, so every replica can recognise them from the batch alone.
+ * The last byte that marks a producer id as "lasting": partitions keep its deduplication state
+ * until it expires, and never evict it early. Brokers use such ids for writes that may be retried
+ * much later: those with an idempotency key, MQTT QoS 2 messages and dead letters. The mark is part
+ * of the id so that every replica can recognize it from the batch alone.
  */
 const MARK = 0xa5;
 
 export const isLastingId = (id: number): boolean => id % 256 === MARK;
 
 /**
- * Adjusts the last byte of a new producer id, which encodes whether the id is "lasting". Logs never
- * evict the deduplication state of a lasting id before it expires.
+ * Sets or avoids the last byte that marks a new producer id as "lasting". Partitions keep a lasting
+ * producer's deduplication state until it expires, instead of evicting it early.
  */
 export function markedId(id: number, isLasting: boolean): number {
   if (isLasting) return id - (id % 256) + MARK;

@@ -23,7 +23,7 @@ export interface MqttClientList {
 }
 
 export interface MqttClientQuery {
-  /** A part of the client id or user. */
+  /** List only the clients whose client id or user name contains this text. */
   readonly search: string;
   /** For paging: list only the client ids that sort after this one. */
   readonly after: string;
@@ -32,9 +32,9 @@ export interface MqttClientQuery {
 
 export interface MqttClientDetails extends MqttClient {
   readonly subscriptions: readonly { readonly filter: string; readonly qos: number }[];
-  /** The MQTT topic name of its will. */
+  /** The MQTT topic of the client's last will message, if it has one. */
   readonly will?: string | undefined;
-  /** Deliveries that it has not acknowledged. */
+  /** The number of messages that were sent to the client and are not acknowledged yet. */
   readonly inFlight: number;
   readonly positions: readonly {
     readonly topic: string;
@@ -46,7 +46,7 @@ export interface MqttClientDetails extends MqttClient {
      */
     readonly lag?: number | undefined;
   }[];
-  /** How many records retention deleted before this session read them, including those it had not subscribed to. */
+  /** How many records retention deleted before this session read them. Not all may have matched its subscriptions. */
   readonly missedRecords: number;
 }
 

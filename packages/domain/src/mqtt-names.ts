@@ -16,7 +16,7 @@ export function parseSubscription(
   return !lacksGroup && isMqttFilter(filter) ? { group, filter } : undefined;
 }
 
-/** Whether `filter` matches the name `other`, or every name that the filter `other` matches. */
+/** Whether an MQTT topic filter covers another filter or a topic name. For example, `a/#` covers `a/+` and `a/b`. */
 export function covers(filter: string, other: string): boolean {
   if (hides(filter, other)) return false;
   const levels = filter.split('/');
@@ -29,7 +29,7 @@ export function covers(filter: string, other: string): boolean {
   return levels.length === others.length;
 }
 
-/** Whether some name matches both filters. */
+/** Whether any MQTT topic name matches both filters. For example, `a/+` and `+/b` both match `a/b`. */
 export function overlap(one: string, other: string): boolean {
   if (hides(one, other) || hides(other, one)) return false;
   const ones = one.split('/');

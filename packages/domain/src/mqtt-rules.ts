@@ -1,4 +1,4 @@
-/** ACL rules for MQTT topics. A rule names `*`, or a topic filter in which a level may be `{user}` or `{clientId}`. */
+/** ACLs for MQTT topics. Their resource is `*`, or a topic filter such as `devices/{user}/{clientId}/#`. */
 import type { Acl } from '@relevo/base/rights';
 import { isMqttFilter } from './mqtt-names.ts';
 
@@ -15,7 +15,7 @@ export const isPlaceholder = (level: string): boolean =>
 const resemblesPlaceholder = (level: string): boolean =>
   /\{(user|client)[\w-]*\}|^%[uc]$/i.test(level);
 
-/** Undefined: the rule is valid. */
+/** Returns why an ACL for MQTT topics is invalid, or undefined if it is valid. */
 export function validateMqttRule({
   action,
   name,

@@ -10,7 +10,7 @@ import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 
 const ADVICE = 'try again shortly';
-/** The backoff for waiting out a transient state. It is slow, because each attempt may examine a whole cluster. */
+/** The backoff for retrying after a transient error. It is long, because each attempt may query a whole cluster. */
 const RETRY: RetryPolicy = { initialMs: 100, maxMs: 1_000 };
 
 export const isPassing = (text: string): boolean => text.includes(ADVICE);
@@ -18,7 +18,7 @@ export const isPassing = (text: string): boolean => text.includes(ADVICE);
 /** Marks an error text as transient, by adding the advice to try again. */
 export const passing = (text: string): string => (isPassing(text) ? text : `${text}; ${ADVICE}`);
 
-/** Marks an error text as transient if its code is retriable. Corruption never counts as transient. */
+/** Appends "try again shortly" to an error message if its code is retriable. */
 export const refusalText = (code: ErrorCode, text: string): string =>
   ERRORS[code].retriable && code !== 'CORRUPT_MESSAGE' ? passing(text) : text;
 
@@ -33,7 +33,7 @@ interface Patience<Result> {
   readonly problemsOf?: (result: Result) => readonly string[];
 }
 
-/** Repeats `attempt` while its error or one of its problems is transient, and returns its last outcome. */
+/** Retries `attempt` for up to `waitMs` while it throws or reports a transient error. Returns its last outcome. */
 export async function waitOut<Result>(
   { clock, random }: Pick<Ports, 'clock' | 'random'>,
   { waitMs, sleep, problemsOf = () => [] }: Patience<Result>,

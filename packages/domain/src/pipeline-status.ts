@@ -1,20 +1,20 @@
 /** The status and position topics of a `relevo connect` pipeline. Their names begin with the pipeline's id. */
 
 export const GROUP_SUFFIX = '.connect';
-/** A compacted topic with the positions of a source. */
+/** The name suffix of the compacted topic in which a source connector saves how far it has read. */
 export const POSITIONS_SUFFIX = '.connect-positions';
 /** A compacted topic with a `TaskStatus` as JSON for each task. The key is its `task`. */
 export const STATUS_SUFFIX = '.connect-status';
 /** A running worker rewrites each task's status at least this often, even if it has not changed. */
 export const STATUS_REPEAT_MS = 15_000;
 
-/** A source has one task, and a sink one for each partition. */
+/** The status of one task of a connector pipeline. A source has a single task, and a sink one per partition. */
 export interface TaskStatus {
   readonly direction: 'source' | 'sink';
   readonly kind: string;
   /** The task's name: `source` in a source pipeline, or the partition's name, such as `orders-0`, in a sink. */
   readonly task: string;
-  /** Host and process id. */
+  /** The host name and process id of the worker that runs the task. */
   readonly worker: string;
   readonly state: 'running' | 'retrying' | 'failed' | 'stopped' | 'done';
   readonly position?: string | undefined;
@@ -49,7 +49,7 @@ export interface PipelineStatus extends Pick<TaskStatus, 'lag' | 'progress' | 'l
   readonly id: string;
   /** The pipeline's connector and direction, such as `postgres-in`. Undefined until a task has reported its status. */
   readonly kind: string | undefined;
-  /** `waiting`: it has workers, but no task has reported yet. */
+  /** The pipeline's overall state. `waiting` means that workers are running, but no task has reported a status. */
   readonly state: CurrentTask['state'] | 'waiting';
   readonly workers: number;
   readonly tasks: readonly CurrentTask[];
@@ -71,7 +71,10 @@ export const pipelineIds = (topics: readonly string[]): string[] =>
     .filter((topic) => topic.endsWith(STATUS_SUFFIX))
     .map((topic) => topic.slice(0, -STATUS_SUFFIX.length));
 
-/** Derives a pipeline's status from its status records, oldest first. Its group shows which workers are alive. */
+/**
+ * Computes a connector pipeline's status from the record values in its status topic, given oldest
+ * first. The members of the pipeline's consumer group show which workers are alive.
+ */
 export function pipelineStatus(
   id: string,
   values: Iterable<string>,
@@ -87,9 +90,8 @@ export function pipelineStatus(
     const isOwned = live.some(({ memberId }) => memberId === place?.memberId);
     const state =
       !isOwned && ['running', 'retrying'].includes(status.state) ? 'lost' : status.state;
-    // If the brokers know only an upper bound for a sink's lag, show that. The exception is a
-    // partition without a committed offset that has a live worker: the worker's own figure is then
-    // more accurate.
+    // Prefer the lag that the brokers report for a sink, even if it is only an upper bound. But if
+    // a running worker has not committed an offset yet, use the more accurate lag that it reports.
     if (isSink && place?.maxLag && (place.lag !== undefined || !isOwned))
       return { ...status, state, lag: { amount: place.maxLag, unit: 'records', isBound: true } };
     if (isSink && place?.lag !== undefined)

@@ -6,13 +6,13 @@ export const DELIVER_AT_HEADER = 'relevo-deliver-at';
 /** The longest delay of a job: 30 days. */
 export const DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
 
-/** Brokers accept an hour more in `relevo-deliver-at`, because the producer's clock may be ahead. */
+/** How far in the future a record's delivery time may be: the longest delay, plus an hour for clock skew. */
 export const DELIVER_AT_AHEAD_MAX_MS: number = DELAY_MAX_MS + 60 * 60 * 1000;
 
-/** The largest result or progress of a job. */
+/** The size limit for the result or the progress report that a worker attaches to a job. */
 export const JOB_RESULT_BYTES_MAX: number = 16 * 1024;
 
-/** The broker cuts errors and reasons to this many characters. */
+/** The broker truncates a failed job's error message or rejection reason to this many characters. */
 export const JOB_ERROR_LENGTH_MAX = 500;
 
 /** All names in `DEAD_LETTER_HEADERS` start with this. */

@@ -12,7 +12,7 @@ export const STRANDED_PREFIX = 'stranded.';
 const SAVED = /^stranded\.(?:whole\.|tail\.)?\d{8}T\d{6}-[\da-f]{1,4}\.(.+)/;
 
 /**
- * Given the name of a topic with records saved in a failover, returns the name of the topic that
- * they came from, or that topic's id if its name was too long to embed.
+ * A failover saves truncated records in a topic named `stranded.TIME-RANDOM.ORIGIN`. This returns
+ * ORIGIN: the name of the truncated topic, or its id if the name was too long.
  */
 export const originOfSaved = (topic: string): string | undefined => SAVED.exec(topic)?.[1];

@@ -21,7 +21,7 @@ export const qualified = (context: string, subject: string): string =>
 /** Removes `:.:`, with which Confluent's API can name the default context. */
 export const withoutDefaultContext = (subject: string): string => subject.replace(/^:\.:/, '');
 
-/** Returns the context that users call `prod`, `.prod` or `:.prod:`. The default one is `.`. */
+/** Converts a schema registry context's name to its subject prefix: `prod` or `.prod` to `:.prod:`, `.` to ''. */
 export const contextNamed = (name: string): string =>
   withoutDefaultContext(`:.${name.replace(/^:?\.?|:$/g, '')}:`);
 
@@ -31,7 +31,7 @@ export const contextSetTo = (value: string | undefined): string | undefined =>
 
 export const contextName = (context: string): string => context.slice(1, -1) || '.';
 
-/** Returns the references of a schema in `context`, with the full names of their subjects. */
+/** Prefixes the subject of each schema reference with `context`, such as `:.prod:`, unless it already has one. */
 export const referencesIn = <Reference extends { readonly subject: string }>(
   context: string,
   references: readonly Reference[],

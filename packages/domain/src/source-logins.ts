@@ -4,7 +4,7 @@ import type { RegistryAnswer, RegistryRequest } from './registry-get.ts';
 export interface SourceLogins {
   /** Posts a URL-encoded form to a token endpoint. Redirects are not followed. */
   readonly postForm: (request: RegistryRequest, form: string) => Promise<RegistryAnswer>;
-  /** Signs the action `kafka-cluster:Connect`, and returns the parameters of the signed request. */
+  /** Signs an IAM login to Amazon MSK (`kafka-cluster:Connect`), and returns the signed query parameters. */
   readonly signForMsk: (request: MskRequest) => Promise<Readonly<Record<string, unknown>>>;
 }
 

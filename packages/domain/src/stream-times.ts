@@ -8,10 +8,7 @@ export interface PartitionTime {
   readonly timeMs: number | null;
   /** How far this partition's event time is behind that of the most advanced partition of the same state store. */
   readonly behindMs: number | null;
-  /**
-   * The state stores for which this is the input with the lowest event time, so their windows and
-   * timers wait for it.
-   */
+  /** The state stores whose windows and timers wait for this partition, as their input with the lowest event time. */
   readonly holdsBack: readonly string[];
 }
 
@@ -24,7 +21,7 @@ interface CommittedOffset {
 const NO_TIME = -1;
 const DATE_MAX_MS = 8.64e15;
 
-/** Returns the event time of each input partition that feeds a state store with windows or timers. */
+/** Returns the event time that each input partition has reached. Only inputs of windows or timers are included. */
 export function partitionTimes(
   stores: readonly StoredStore[],
   offsets: readonly CommittedOffset[],
@@ -51,7 +48,7 @@ export function partitionTimes(
   });
 }
 
-/** An offset that a tool has set can have any text as its metadata. */
+/** Extracts the event time from a committed offset's metadata. Returns `NO_TIME` if it contains no valid one. */
 function timeIn(metadata = ''): number {
   const time = Number(/"time":(\d+)/.exec(metadata)?.[1]);
   return time <= DATE_MAX_MS ? time : NO_TIME;

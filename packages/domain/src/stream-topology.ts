@@ -1,7 +1,6 @@
 /**
- * The description of its topology that a stream application stores, as the last JSON record of a
- * compacted topic with one partition. At startup, the application checks that its code is
- * compatible with the stored topology.
+ * A stream application saves its topology as a JSON record in a compacted topic. At startup, it
+ * checks that its code is compatible with the saved topology. This module defines that record.
  */
 
 /** An application's topology topic is named with its id and this suffix. Its group is named with the id alone. */
@@ -19,7 +18,10 @@ export function applicationState(groupState = 'Empty'): 'running' | 'rebalancing
   return groupState === 'Stable' ? 'running' : 'rebalancing';
 }
 
-/** Builds the prefix of an instance's member id, so that describing the group shows its address and topology epoch. */
+/**
+ * Builds the prefix of a stream application instance's group member id. It embeds the instance's
+ * address and topology version (`epoch`), so that tools can get them by describing the group.
+ */
 export const memberName = (storageId: string, address: string, epoch = 0): string =>
   storageId + (epoch === 0 ? '' : `+topology.${epoch}`) + (address === '' ? '' : `(${address})`);
 
@@ -31,7 +33,7 @@ export const addressOf = (memberId: string): string | undefined => /\((.+)\)/.ex
 export interface StoredTopology {
   readonly version: 1;
   readonly id: string;
-  /** Each step comes after its inputs. */
+  /** The topology's processing steps, sorted so that each comes after the steps that it reads from. */
   readonly steps: readonly StoredStep[];
   readonly stores: readonly StoredStore[];
   /** The application's internal topics except the topology topic, including those of earlier topologies. */
@@ -56,7 +58,7 @@ export interface TopologyVersion {
 export interface StoredStep {
   /** A human-readable description of the step, such as `filter` or `count, tumbling 1m`. */
   readonly label: string;
-  /** Indexes into `steps`. */
+  /** The steps whose output this step reads, as indexes into the topology's `steps`. */
   readonly inputs: readonly number[];
   /** The topic that this step reads: an input topic, or a repartition topic that an earlier step writes. */
   readonly reads?: string | undefined;
@@ -67,7 +69,7 @@ export interface StoredStep {
 
 export interface StoredStore {
   readonly name: string;
-  /** The operation that fills the store, such as `count, tumbling 1m`. If it changes, old entries no longer fit. */
+  /** The operation whose state the store holds, such as `count, tumbling 1m`. Another operation cannot reuse it. */
   readonly kind: string;
   readonly changelog: string;
   readonly partitions: number;
@@ -75,7 +77,7 @@ export interface StoredStore {
   readonly sources: readonly string[];
   /** A text that names the store's input topics and any re-keying, such as `orders and payments with new keys`. */
   readonly origin: string;
-  /** Whether the store has windows or timers, whose results wait for the event time of its sources. */
+  /** Whether the state store has windows or timers, which fire only when the event time of its inputs advances. */
   readonly hasTimers?: boolean | undefined;
 }
 

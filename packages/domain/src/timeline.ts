@@ -6,8 +6,8 @@
  *     timeline A   0 ───────── 70 ── 75        the old site took five more records
  *     timeline B                └─────── 90    ancestor A, which ends at 70
  *
- * PostgreSQL has the same notion. Whoever keeps an offset outside of the cluster keeps the
- * timeline's id with it, and can then tell whether the offset still holds.
+ * PostgreSQL uses the same concept. An application that stores offsets outside the cluster stores
+ * the timeline id with them, so that it can later check whether they are still valid.
  */
 
 /**
@@ -28,18 +28,18 @@ export interface Timeline {
  * arrays are indexed by partition, and a missing entry means 0.
  */
 export interface Fork {
-  /** Both timelines have the same batches below these offsets. */
+  /** For each partition, the offset below which both histories of the topic have identical batches. */
   readonly ends: readonly number[];
   /**
-   * The last stable offset of each partition at the point where the two histories diverge. A
-   * transaction that begins below it is committed in both histories, or aborted in both.
+   * Each partition's last stable offset at the failover or restore. A transaction that began below
+   * it has the same outcome in the topic's old history and in its new one.
    */
   readonly stables: readonly number[];
-  /** The ids of the producers whose open transactions the failover or restore committed. It aborted all others. */
+  /** The producer ids of the open transactions that the failover or restore committed. The rest were aborted. */
   readonly committed: readonly number[];
   /**
-   * Whether all partitions were cut at the same moment, so that no transaction is partly lost, and
-   * committed offsets match the records. It is false after a failover from a Kafka cluster.
+   * Whether the failover or restore kept a consistent snapshot of all partitions: no transaction is
+   * partly lost, and committed offsets match the records. False after a failover from Kafka.
    */
   readonly isConsistent: boolean;
 }
@@ -51,7 +51,7 @@ export interface Ancestor extends Fork {
 /** Returns the timeline of a topic that was never failed over or restored. It is implied, so it is never stored. */
 export const firstTimeline = (topicId: string): Timeline => ({ id: topicId, ancestors: [] });
 
-/** A topic as a client sees it. */
+/** A topic's id, and its history of failovers and restores. */
 export interface TopicHistory {
   readonly topicId: string;
   readonly timeline: Timeline;
@@ -97,8 +97,8 @@ export function forksSince(topic: TopicHistory, id: string): readonly Ancestor[]
 }
 
 /**
- * Returns all ids that a consumer may have saved with an offset of this topic, oldest first: those
- * of its timelines (one per failover or restore), and the topic id, which older programs save.
+ * A topic gets a new timeline id at each failover or restore. This returns all those ids, oldest
+ * first. It includes the topic id, which older clients save in place of a timeline id.
  */
 export function idsOf({ topicId, timeline }: TopicHistory): string[] {
   const earlier = new Set([...timeline.ancestors.map(({ id }) => id), topicId]);
@@ -128,7 +128,7 @@ export function forkBetween(own: Timeline, other: Timeline): Fork | undefined {
   return shared && theirs && earlierOf(theirs, shared);
 }
 
-/** Combines two points at which a topic's history diverged, taking the lower offset for each partition. */
+/** Lowers each partition's divergence offsets in `fork` to at most those in `limit`. */
 function earlierOf(fork: Fork, limit: Fork): Fork {
   const lowest = (which: 'ends' | 'stables'): number[] =>
     fork[which].map((offset, partition) => Math.min(offset, limit[which][partition] ?? 0));

@@ -1,4 +1,4 @@
-/** Keys that are a big-endian integer, as Kafka's serializers write it, or the 16 bytes of a UUID. */
+/** Formats binary record keys as text: big-endian integers, as Kafka's serializers write them, and UUIDs. */
 import { utf8Decode } from '@relevo/base/bytes';
 
 export interface TypedKey {
