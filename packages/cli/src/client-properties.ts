@@ -22,7 +22,7 @@ const ESCAPES: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f
 interface Properties {
   readonly folder: string;
   readonly values: ReadonlyMap<string, string>;
-  /** Returns the first value that is not empty, or the empty string. */
+  /** Returns the value of the first of these properties that is set and not empty, or '' if there is none. */
   readonly get: (...names: string[]) => string;
 }
 
@@ -72,7 +72,7 @@ function propertiesIn(path: string): Properties {
     '\n',
   );
   if (text.includes('\0')) throw new Error('it is not a text file');
-  // librdkafka's files have no escapes and no continued lines.
+  // Guess whether the file is for Java or librdkafka: only Java treats backslashes as escapes.
   const isJava = OF_JAVA.test(text) || !OF_LIBRDKAFKA.test(text);
   const values = new Map<string, string>();
   for (const line of text.match(isJava ? /[#!].*|(?=\S)(?:\\[^]|[^\\\n])+/g : /\S.*/g) ?? []) {

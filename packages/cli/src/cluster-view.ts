@@ -8,10 +8,10 @@ import { table } from './output.ts';
 import type { Style } from './style.ts';
 import { bytesText, durationText, plural } from './units.ts';
 
-/** What the brokers that answer say about themselves, by id. */
+/** Each reachable broker's description of itself, such as its version and disk space, by broker id. */
 export type Nodes = ReadonlyMap<number, NodeDescription>;
 
-/** The brokers, with the replicas that each has and leads. */
+/** Formats the table of brokers for `cluster status`, with each one's state and its leader and replica counts. */
 const brokersTable = (
   cluster: DescribedCluster,
   nodes: Nodes,
@@ -60,7 +60,7 @@ function diskText(disk: NodeDescription['disk'], style: Style): string | undefin
 
 type BrokerFacts = DescribedCluster['brokers'][number];
 
-/** Formats a broker's state. Without an active controller, a dead broker stays unfenced and shows "no answer". */
+/** Formats a broker's state for the table: "serving", "fenced", "stopping" or "no answer". */
 const brokerState = (
   { fenced, shuttingDown }: BrokerFacts,
   answers: boolean,
@@ -202,6 +202,6 @@ export const quorumLine = ({
     ? 'no active controller'
     : `controller ${controllerId} (term ${controllerTerm}, committed index ${committedIndex})`;
 
-/** Returns the label "under min.insync.replicas". It also names min.insync.racks if brokers have racks. */
+/** Returns the label for partitions with too few in-sync replicas. It mentions racks only if brokers have them. */
 export const underMinText = ({ brokers }: DescribedCluster): string =>
   `under min.insync.replicas${brokers.some(({ rack }) => rack) ? ' or min.insync.racks' : ''}`;

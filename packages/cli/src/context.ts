@@ -30,11 +30,11 @@ import { Output, type Streams } from './output.ts';
 import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
 import { CONNECT_TIMEOUT_MS, securityFrom } from './security/credentials.ts';
 
-/** The process environment of a command; tests pass their own. */
+/** A command's access to its process: standard streams, environment, signals and exit code. Tests supply a fake. */
 export interface Host extends Streams {
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** The script that starts another process of this program with node. */
+  /** The path of the CLI's entry script, which is used to spawn broker processes. */
   readonly program: string;
   /**
    * Aborted when the user wants to stop (Ctrl-C, SIGTERM). Reading it installs the signal handlers, so a command that
@@ -156,7 +156,7 @@ function withProfile({ env }: Host, command: Command): CommonOptions {
   return command.opts<CommonOptions>();
 }
 
-/** RELEVO_BOOTSTRAP or its old name RELEVO_BROKERS; undefined: neither is set. */
+/** Reads the environment variable RELEVO_BOOTSTRAP, or else RELEVO_BROKERS. Undefined if neither is set. */
 export function addressVariable(
   env: Host['env'],
 ): { readonly name: string; readonly value: string } | undefined {
@@ -230,7 +230,7 @@ class Session {
       try {
         return await this.#connect(signal);
       } catch (error) {
-        // Waiting fixes neither a refused login nor a refused certificate.
+        // Retry only if no broker was reachable. Authentication and TLS errors would just recur.
         if (!isClientError(error) || error.code !== 'NO_BROKER') throw error;
         const { code, message } = error;
         if (message.includes('TLS failed')) throw error;

@@ -4,7 +4,7 @@ import { usageError } from './exit-codes.ts';
 
 const SIMPLE: Readonly<Record<string, number>> = { n: 10, t: 9, r: 13, '0': 0, '\\': 92 };
 
-/** The bytes that `text` stands for. */
+/** Encodes `text` as UTF-8, and resolves backslash escapes such as `\t` and `\x00`. */
 export function unescapeBytes(text: string): Uint8Array {
   const bytes: number[] = [];
   const characters = Array.from(text);

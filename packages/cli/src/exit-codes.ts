@@ -10,7 +10,7 @@ export const EXIT = {
   failed: 1,
   /** Invalid command line: unknown option, missing argument, value out of range. */
   usage: 2,
-  /** `verify receipt`: a record is lost, removed or aborted. Trying again does not help. */
+  /** `relevo verify receipt` has found that an acknowledged record is lost, deleted or aborted. */
   recordGone: 3,
   /** A `relevo schema` command has found a problem with a schema, such as an incompatibility. */
   checkFailed: 3,

@@ -6,7 +6,7 @@ import { concatBytes } from '@relevo/base/bytes';
 import { CommandError } from './exit-codes.ts';
 
 const LF = 10;
-/** The longest input line, which bounds the memory for input without LF. No broker accepts such a record. */
+/** The longest allowed input line. Without a limit, input without line breaks could fill the memory. */
 export const LINE_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class LineSplitter {
@@ -56,7 +56,6 @@ export class LineSplitter {
   }
 }
 
-/** The position of `separator` in `line`, or -1. */
 export function indexOfBytes(line: Uint8Array, separator: Uint8Array): number {
   const first = separator[0];
   if (first === undefined) return -1;

@@ -4,7 +4,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { CommandContext } from './context.ts';
 import { rendered } from './style.ts';
 
-/** On a terminal each refresh replaces the previous one; elsewhere they are printed one after another. */
+/** Returns a function that prints a --watch update. On a terminal, each update overwrites the previous one. */
 export async function liveDisplay({ out, host }: CommandContext): Promise<(text: string) => void> {
   if (!out.terminal || out.json) return (text) => out.line(out.json ? text : `${text}\n`);
   const { createLogUpdate } = await import('log-update');

@@ -26,7 +26,7 @@ export type Cell = string | number | boolean | null | undefined;
 export class Output {
   /** Whether results are JSON. */
   readonly json: boolean;
-  /** Colours for results, if stdout shows them. */
+  /** The functions that colour text for stdout. They leave it unchanged if colours are off. */
   readonly style: Style;
   /** Colours for errors and notes. */
   readonly noteStyle: Style;
@@ -42,7 +42,7 @@ export class Output {
     this.style = json ? NO_STYLE : styleOf(streams.stdout, streams.env ?? {});
     this.noteStyle = json ? NO_STYLE : styleOf(streams.stderr, streams.env ?? {});
     streams.stdout.on('error', (error: NodeJS.ErrnoException) => {
-      // EPIPE only means that the reader has seen enough (`| head`). Other errors, such as a full disk, count.
+      // EPIPE is not a failure: the reading process has exited early, as with `| head`.
       if (error.code !== 'EPIPE') this.#failure ??= error;
       this.#gone.abort();
     });
@@ -109,7 +109,7 @@ export class Output {
     await this.#room();
   }
 
-  /** Resolves when stdout accepts more, or is gone. All callers share one wait. */
+  /** Resolves when stdout has drained, closed or failed. */
   #room(): Promise<void> {
     const { stdout } = this.#streams;
     const gone = this.#gone.signal;

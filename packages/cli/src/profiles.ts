@@ -57,7 +57,7 @@ export function readProfiles(env: Environment): Profiles {
   throw unusable(file, 'it does not contain profiles');
 }
 
-/** Converts the booleans, numbers and lists in a hand-edited profile to strings, as `profile set` writes. */
+/** A `JSON.parse` reviver that converts booleans, numbers and lists in a hand-edited profile to strings. */
 function asSetting(_: string, value: unknown): unknown {
   if (typeof value === 'boolean' || typeof value === 'number') return String(value);
   const isList = Array.isArray(value) && value.every((item) => typeof item === 'string');
@@ -134,8 +134,8 @@ export function credentialsFor(
   const own = bootstrap.split(',').map((address) => address.trim());
   if (!addresses.every((address) => own.includes(address))) return {};
   const file = profilesFile(env) ?? '';
-  // Refuse a file with secrets that other users can access. Group read access is allowed, because
-  // Kubernetes mounts secrets that way. Windows has no such mode bits to check.
+  // If the profile has a password or token, refuse a file that other users can access. Group read
+  // access is allowed, because Kubernetes mounts secrets that way. Windows has no such mode bits.
   if (
     SECRETS.some((name) => name in settings) &&
     process.platform !== 'win32' &&
@@ -160,8 +160,8 @@ export const withoutSecrets = (settings: Profile): Profile =>
   );
 
 /**
- * Whether this command ignores a profile setting without a command prefix, such as `group` rather
- * than `consume.group`. A group meant for `consume` must not become the --group of `acl grant`.
+ * Whether a profile setting must be ignored. Commands such as `acl` ignore settings that name no
+ * command, so that a profile's `group`, meant for consuming, is not used by `acl allow`.
  */
 const isSpared = (command: Command, setting: string): boolean =>
   /^(acl|audit|mirror|quota|schema|user)\b/.test(pathOf(command)) &&
@@ -207,7 +207,7 @@ const conflict = (one: Option, other: Option): boolean =>
   conflictsOf(one).includes(other.attributeName()) ||
   conflictsOf(other).includes(one.attributeName());
 
-/** What `Option.conflicts` has set; commander's types lack it. */
+/** Returns the names of the options that cannot be combined with `option`. Commander's types omit this field. */
 const conflictsOf = (option: Option): readonly string[] =>
   (option as Option & { readonly conflictsWith: readonly string[] }).conflictsWith;
 

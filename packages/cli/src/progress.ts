@@ -1,4 +1,4 @@
-/** Calls `show` every `everyMs`, from a timer, so that the hot path does not have to read the clock. */
+/** Refreshes a progress display from a timer, so that the code doing the work need not read the clock. */
 export class Progress {
   readonly #everyMs: number;
   readonly #show: (elapsedMs: number) => void;

@@ -6,7 +6,7 @@ import type { Output } from './output.ts';
 import { plural } from './units.ts';
 
 export class ReceiptPrinter {
-  /** Resolves when stdout accepts more. */
+  /** Resolves when stdout has drained enough to take more receipts. */
   ready: Promise<void> = Promise.resolve();
   readonly #out: Output;
   #withoutToken = 0;

@@ -9,7 +9,10 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 export const ALWAYS: Style = picocolors.createColors(true);
 export const NO_STYLE: Style = picocolors.createColors(false);
 
-/** A random prefix that marks the CLI's own colour codes, so that those in untrusted text can be escaped. */
+/**
+ * The CLI starts its own ANSI colour codes with this random prefix. On output, they are turned into
+ * real codes, while any other escape sequence, which may come from untrusted text, is escaped.
+ */
 const SEAL = `\u001b[${Math.floor(1e14 + Math.random() * 9e14)};`;
 
 const sealed =

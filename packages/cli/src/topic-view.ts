@@ -72,7 +72,7 @@ function partitionNote(described: DescribedPartition): string {
   return leader === replicas[0] ? '' : 'not led by its preferred leader';
 }
 
-/** What must happen before a leader can be elected. `whole`: the replicas with all acknowledged records. */
+/** Explains why a partition has no leader. `whole` lists the brokers that have all its acknowledged records. */
 function whyNoLeader(whole: readonly number[], offline: readonly number[]): string {
   const away = whole.filter((id) => !offline.includes(id));
   if (away.length > 0) return `start broker ${listText(away, 'or')}`;
@@ -102,7 +102,7 @@ export function keptText(kept: readonly KeptRecords[]): string {
   );
 }
 
-/** The records that can be read from a partition. */
+/** A partition's range of offsets: one row of `relevo topic offsets`. */
 export interface PartitionOffsets {
   readonly partition: number;
   /** The first offset in the log. */

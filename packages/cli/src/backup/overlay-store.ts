@@ -1,8 +1,8 @@
 import { StoreError, type ObjectStore } from '@relevo/base/object-store';
 
 /**
- * Returns a store that reads from both `real` and `scratch`, but writes and deletes only in
- * `scratch`. `onOutage` is called when `real` does not answer, or refuses.
+ * Returns an object store that reads from both `real` and `scratch`, but modifies only `scratch`.
+ * `onOutage` is called when `real` is unreachable or denies access.
  */
 export function overlayStore(
   { real, scratch }: Readonly<Record<'real' | 'scratch', ObjectStore>>,

@@ -68,7 +68,7 @@ export async function withScratchBroker<Result>(
 ): Promise<Result> {
   const end = new AbortController();
   const signal = AbortSignal.any([stop, end.signal]);
-  // Each running call to a store adds a listener to this signal.
+  // Avoid Node's listener leak warning: each running object store call listens to this signal.
   setMaxListeners(Infinity, signal);
   const directory = mkdtempSync(resolve(tmpdir(), 'relevo-drill-'));
   const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });

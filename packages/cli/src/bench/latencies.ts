@@ -30,7 +30,7 @@ export class Latencies {
     const [p50Ms = 0, p99Ms = 0, p999Ms = 0] = PERCENTILES.map(
       (percentile) => this.#histogram.getValueAtPercentile(percentile) / 1000,
     );
-    // The histogram rounds up to the end of the bucket, also for the maximum.
+    // The maximum is approximate too: the histogram reports the upper bound of its bucket.
     return { p50Ms, p99Ms, p999Ms, maxMs: this.count === 0 ? 0 : this.#histogram.maxValue / 1000 };
   }
 }

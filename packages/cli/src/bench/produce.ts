@@ -56,10 +56,10 @@ export async function benchProduce(
     load.keys === 0
       ? { topic, value: value() }
       : { topic, key: `key-${index % load.keys}`, value: value() };
-  /** Sends record `index` with a promise, to measure its latency. */
+  /** Sends record number `index`, and measures the time until it is acknowledged. */
   const timed = (index: number, sentMs: number): void => {
     producer.send(record(index)).then(
-      // `onDelivery` counts the record, so only its latency is noted here.
+      // Record only the latency. The producer's `onDelivery` callback updates the record count.
       () => latencies.add(performance.now() - sentMs),
       (error: Error) => {
         failure ??= error;

@@ -197,7 +197,7 @@ const SKIPPED: Readonly<Record<Suggestions['skipped'][number]['reason'], string>
   name: 'no command can name exactly this',
 };
 
-/** Pairs of a prefix that the SDK gives transactional ids by default, and the SDK option that overrides it. */
+/** The default prefixes of the SDK's transactional ids, each with the SDK option that changes it. */
 const SHARED_PREFIXES = [
   ['processor:', 'transactionalIdPrefix'],
   ['relevo-', 'clientId'],

@@ -75,7 +75,7 @@ async function drill(
   out.result(report, (shown) => reportText(shown, out.style));
 }
 
-/** Returns the id of the backup to test. If there is no clear match, the error lists each cluster's latest. */
+/** Returns the id of the backup to test. Throws if none matches, or if backups of several clusters do. */
 function choose(
   { points, problems }: ListedPoints,
   wanted: string | number,

@@ -165,8 +165,8 @@ async function restoreCluster(
   point: string,
   { execute = false, wait }: RestoreOptions,
 ): Promise<void> {
-  // Always do a dry run first, which fails if the cluster was restored before. The real call would
-  // treat a second restore as a retry, and report success without doing anything.
+  // Always do a dry run first, because only a dry run fails if this cluster was already restored. A
+  // real restore would be taken for a retry of the earlier one, and succeed without any effect.
   const plan = await backups.restoreCluster(point, { validateOnly: true });
   const { id } = plan.point;
   if (!out.json) out.result(plan, (shown) => `${restoreText(shown, out.style)}\n`);

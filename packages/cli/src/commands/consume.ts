@@ -216,7 +216,7 @@ async function follow(
       : { partitions: partitions.map((one) => ({ topic, partition: one })) }),
     from,
     isolation,
-    // Retention may delete records before a slow reader gets them. If the user gave an offset, that is an error.
+    // Skip records that retention has deleted, unless the user asked for an exact offset.
     onOutOfRange: typeof from === 'object' && 'offset' in from ? 'error' : 'earliest',
     onGap: (gap) => context.out.note(gapText(gap)),
     onStalled: (stall) => context.out.note(stallText(stall)),

@@ -143,7 +143,7 @@ async function describeGroups(
 const describeAll = (admin: Admin, names: readonly string[]): Promise<DescribedGroup[]> =>
   describeEach(names, (name) => admin.describeGroup(name));
 
-/** JSON has no bytes: keys are text, or base64 if they are not UTF-8. */
+/** Converts a group for --json. The keys of records at which it is stalled become text, or base64 if binary. */
 const groupJson = (group: DescribedGroup): object => ({
   ...group,
   partitions: group.partitions.map(({ stall, ...partition }) => ({

@@ -112,7 +112,7 @@ export function logCommand(host: Host): Command {
 
 // ------------------------------------------------------------------------------------ accept-loss
 
-/** Runs `log accept-loss`, which makes offline logs usable again. It changes nothing unless all are offline. */
+/** Runs `log accept-loss`, which makes offline logs usable again. It fails if any named log is not offline. */
 async function accept(
   context: CommandContext,
   directory: string,
@@ -169,7 +169,7 @@ interface FoundLog {
 
 interface Found {
   readonly logs: readonly FoundLog[];
-  /** Logs that should exist but do not. */
+  /** Reports on the partition logs that are missing from their data directory. */
   readonly lost: readonly LogReport[];
   /** The data directories at or below the given one. */
   readonly roots: readonly string[];

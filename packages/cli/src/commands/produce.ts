@@ -32,9 +32,9 @@ import { bytesText, count, durationText, plural } from '../units.ts';
 
 const PROGRESS_EVERY_MS = 250;
 const READ_CHUNK_BYTES = 256 * 1024;
-/** A file up to this size is checked before its first record is sent. */
+/** In an input file up to this size, all lines are validated before the first record is sent. */
 const CHECKED_BYTES_MAX = 32 * 1024 * 1024;
-/** How long a stopped command waits for the acknowledgements of the records that it has read. */
+/** After Ctrl-C, how long the command still waits for pending records to be acknowledged. */
 const STOPPED_WAIT_MS = 2_000;
 
 const COMPRESSIONS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const;
@@ -215,7 +215,7 @@ async function produce(
     const drained = (): Promise<void> => producer.drained();
     await sendLines(input, splitter, { send, drained, receipts, isHalted: () => halted }).catch(
       (thrown: unknown) => {
-        // A stream destroys itself on a read error. That is not the same as being stopped by `halt`.
+        // Report read errors, but not the error caused by closing the input on purpose in `halt`.
         if (thrown === input.errored) unread = input.errored;
         else if (!halted || thrown instanceof CommandError) tally.error ??= asError(thrown);
       },

@@ -1,4 +1,4 @@
-/** `relevo role`: users that share rights. */
+/** `relevo role`: manages roles, which are named sets of users to which ACLs can be granted. */
 import { Command } from 'commander';
 import { ApiError } from '@relevo/base/errors';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';

@@ -43,7 +43,7 @@ const READY_TIMEOUT_MS = 60_000;
 const STOP_TIMEOUT_MS = 20_000;
 /** Time limit for an answer from a broker that has reported ready. */
 const ANSWER_TIMEOUT_MS = 10_000;
-/** How often we check for other running brokers when our own processes have all ended. */
+/** After all child processes have exited, `relevo start` checks this often for brokers restarted by hand. */
 const WATCH_EVERY_MS = 1000;
 /** `relevo start` exits after this many checks, one per second, in which no broker has answered. */
 const SILENCES_MAX = 60;
@@ -166,7 +166,7 @@ async function allReady(processes: readonly BrokerProcess[], stop: AbortSignal):
   }
 }
 
-/** Checks that our own brokers answer: another process may have taken a port in the meantime. */
+/** Throws unless each broker's address answers with this cluster's id. Another process may have taken a port. */
 async function allOurs(cluster: LocalCluster, processes: readonly BrokerProcess[]): Promise<void> {
   const ids = await Promise.all(
     cluster.brokers.map(({ grpc }) => clusterIdAt(cluster, grpc, ANSWER_TIMEOUT_MS)),
@@ -321,10 +321,7 @@ async function untilStopped(
   throw new CommandError('all brokers have ended; see their log files');
 }
 
-/**
- * Called when all our own processes have ended. Any of them may have been restarted by hand, so we check
- * whether a broker still answers at their addresses.
- */
+/** Waits until Ctrl-C, or until no broker has answered for a minute. The user may restart brokers by hand. */
 async function untilNobodyAnswers(context: CommandContext, cluster: LocalCluster): Promise<void> {
   const { signal } = context;
   if (signal.aborted) return;

@@ -8,7 +8,7 @@ import type { RawRecord } from './record-writer.ts';
 /** The most offsets per partition that are read at a time while searching backwards. It bounds the memory. */
 const WINDOW_MAX = 200_000;
 
-/** Raises the start of each partition's offset range, so that the range holds only its last `count` records. */
+/** Shrinks each partition's offset range to its last `count` records. */
 export async function narrowToLast(
   ranges: readonly Range[],
   count: number,

@@ -25,7 +25,7 @@ export class NewestRecords {
     this.#count = count;
   }
 
-  /** The records of each partition must come in order. */
+  /** Adds consumed records. Within each partition, they must be added in offset order. */
   add(records: readonly RawRecord[], format: (record: RawRecord) => Uint8Array): void {
     for (const record of records) {
       const { partition, offset, timestamp } = record;

@@ -53,7 +53,7 @@ export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly R
   const readableEnds = await offsetsAt(admin, { ...query, isolation }, 'latest');
   const ends = until === 'latest' ? undefined : await offsetsAt(admin, query, until);
   return logEnds.map(({ partition, offset: logEnd }) => {
-    // -1: no record is that recent, so the position is the end of the log.
+    // A lookup by timestamp gives -1 if all records are older. Use the log end offset then.
     const at = (offset: number): number => (offset < 0 ? logEnd : Math.min(offset, logEnd));
     const wantedEnd = at(ends?.(partition) ?? logEnd);
     const end = Math.min(wantedEnd, readableEnds(partition));

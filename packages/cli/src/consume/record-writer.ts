@@ -43,7 +43,7 @@ export class RecordWriter {
     return this.writeAll(records, await this.formatFor(records));
   }
 
-  /** Writes `items` as they are formatted by `format`, one record each. */
+  /** Formats each item and writes it to stdout. Each counts as one record towards --max. */
   async writeAll<Item>(items: readonly Item[], format: (item: Item) => Uint8Array): Promise<void> {
     await this.#written;
     for (const item of items) {

@@ -104,7 +104,7 @@ export interface GivenFacts {
   readonly clusterRefusal: string | undefined;
   /** The running and suggested reassignments. Missing without an active controller. */
   readonly activity?: MoveActivity | undefined;
-  /** The deleted topics that can be restored. Missing without an active controller, and from older brokers. */
+  /** The deleted topics that can be restored. Undefined if no controller is active or the broker is too old. */
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
   /** The object store's status, fetched at `atMs`. Undefined if no controller is active or the broker is too old. */
   readonly archive?:

@@ -164,7 +164,7 @@ function judgeAdvertisedAddress(
     (sharers.length > 0 ? sharedTrouble(facts, advertised, sharers) : undefined) ??
     reachTrouble(facts, advertised, address) ??
     identityTrouble(facts, advertised, address);
-  // A fenced broker leads no partitions, so clients do not need it.
+  // A fenced broker's bad address is only a warning: it leads no partitions that clients need.
   if (wrong !== undefined) {
     return trouble(broker.fenced ? 'warn' : 'fail', 'advertised', subject, wrong);
   }
@@ -225,8 +225,8 @@ function reachTrouble(
 }
 
 /**
- * Returns advice for an unreachable broker. It may include the texts `other`, which suggests
- * another bootstrap address, and `own`, which says how to fix the broker's advertised address.
+ * Returns advice for a broker that is unreachable at its advertised address. The caller supplies
+ * two phrases: `other` suggests another bootstrap address, and `own` a new advertised address.
  */
 function unconnectedAdvice(
   address: AddressFacts,

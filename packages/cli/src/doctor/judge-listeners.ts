@@ -1,4 +1,4 @@
-/** Checks which listeners serve nodes or clients, and whether nodes must authenticate with the secret. */
+/** The doctor's checks of the inter-broker listeners, and of how nodes authenticate each other. */
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { knownNodes, type Facts, type KnownNode } from './facts.ts';
 import { trouble, well, type Finding } from './findings.ts';

@@ -51,7 +51,7 @@ function judgeDegraded({ given }: Facts): Finding[] {
     );
 }
 
-/** Reports a broker that is fenced or not ready. `unready` is undefined if the broker does not answer. */
+/** Reports a fenced or unready broker. `unready` is its reason: '' if it is ready, undefined if unreachable. */
 function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined): Finding[] {
   const subject = `broker ${id}`;
   if (fenced) {
@@ -111,7 +111,7 @@ export function skewOf(samples: readonly Sample[]): Skew | undefined {
   const { sentMs, roundTripMs, node } = best;
   return {
     offsetMs: Math.round(node.clockMs - (sentMs + roundTripMs / 2)),
-    // Both clocks are read in whole milliseconds, hence the 1.
+    // Add 1 ms for rounding, because both machines' clocks are read in whole milliseconds.
     uncertaintyMs: Math.ceil(roundTripMs / 2) + 1,
   };
 }
@@ -127,7 +127,7 @@ export function judgeClocks(facts: Facts): Finding[] {
   return skews.map(({ id, skew }) => judgeClock(id, skew, ours));
 }
 
-/** Reports a broker's clock skew. `ours` means that the brokers agree, so this machine's clock is wrong. */
+/** Reports a broker's clock skew. Set `ours` if all brokers' clocks agree, to blame this machine's clock instead. */
 function judgeClock(id: number, { offsetMs, uncertaintyMs }: Skew, ours: boolean): Finding {
   const subject = `broker ${id}`;
   const size = Math.abs(offsetMs);

@@ -5,7 +5,7 @@ import { isoTime } from '../time.ts';
 import { knownNodes, type Facts } from './facts.ts';
 import { trouble, well, type Finding } from './findings.ts';
 
-/** How early an expiry causes a warning. cert-manager and Let's Encrypt renew sooner, with 30 days left. */
+/** The doctor warns this long before a certificate expires. Automatic renewal normally happens 30 days before. */
 const EXPIRY_WARNING_MS = 14 * 86_400_000;
 
 export function judgeCertificates(facts: Facts): Finding[] {

@@ -24,7 +24,7 @@ const COORDINATORS: ReadonlyMap<string, string> = new Map([
 interface Partition extends PartitionMetadata, RackRule {
   readonly name: string;
   readonly topic: string;
-  /** A write with acks=all needs this many in-sync replicas, in `minRacks` zones. */
+  /** The partition's `min.insync.replicas`, capped at its replication factor. */
   readonly minReplicas: number;
 }
 
@@ -76,7 +76,7 @@ export function judgeZones(facts: Facts): Finding[] {
   return [...shortages, ...verdicts];
 }
 
-/** Describes a zone whose outage loses no data, and adds a caveat if too few brokers would remain for new topics. */
+/** Returns the message for a zone that can fail without data loss. It notes if topic creation could be blocked. */
 function safeZoneText(brokersLeft: number, partitions: readonly Partition[]): string {
   const isEnough =
     brokersLeft >= USUAL_REPLICAS && partitions.every(({ isr }) => isr.length <= brokersLeft);

@@ -17,7 +17,7 @@ export const READING_MS = 1000;
 /** The time limit for the first answer from a port that speaks TLS or HTTP/2. */
 export const FIRST_CALL_MS = 11_000;
 export const RUN_MS = 12_000;
-/** On a slow link, the deadline of a run is extended by the time that this many new connections take. */
+/** On a slow network, the doctor's overall deadline is extended by this multiple of the measured connect time. */
 const CONNECTIONS_IN_A_ROW = 8;
 
 /** How many times each broker's clock and round-trip time are measured. */

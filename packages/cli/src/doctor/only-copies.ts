@@ -7,7 +7,7 @@ import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import { Deadline } from './limits.ts';
 
-/** Consumes the partitions whose only in-sync replica is on `nodeId`. Returns false if there are none. */
+/** Reads the partitions whose only in-sync replica is on `nodeId`. Returns whether there are such partitions. */
 export async function readOnlyCopies(
   channel: Channel,
   nodeId: number,

@@ -55,7 +55,7 @@ export async function recognise(
   return { kind: answer.closed ? 'closes' : 'mute' };
 }
 
-/** The first line, printable and short. */
+/** Returns the first line of a server's response, shortened and with unprintable characters replaced by dots. */
 function firstLine(bytes: Buffer): string {
   const [line = ''] = bytes.toString('latin1').split(/\r?\n/);
   return line.slice(0, SAID_LENGTH_MAX).replaceAll(/[^\u0020-\u007e]/g, '.');

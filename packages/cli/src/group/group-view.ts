@@ -69,7 +69,7 @@ function membersTable({ members }: DescribedGroup, nowMs: number, style: Style):
 export const nameOf = ({ memberId, instanceId }: DescribedMember): string =>
   instanceId ?? shortId(memberId);
 
-/** Shortens the UUID, in hex or base64, that most member ids have after the name of the client. */
+/** Shortens a member id for display, by cutting the UUID at its end to the first few characters. */
 function shortId(memberId: string): string {
   const [, name = '', uuid] =
     /^(.*?)([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[\w-]{22})$/.exec(memberId) ?? [];

@@ -5,8 +5,9 @@
  *     billing,orders,0,1200    several groups
  *     "'=1+1","orders","0","7" the group =1+1
  *
- * An apostrophe keeps spreadsheets from running a name as a formula. Names may begin with one too, so it only counts as
- * an escape in a row whose numbers are quoted, which neither Kafka nor earlier versions write.
+ * A name that a spreadsheet would run as a formula gets a leading apostrophe, and its whole row is
+ * quoted. On import, a group's apostrophe is removed only in such a row, because real names can
+ * start with one too. Kafka's tool and older Relevo versions never quote the numbers.
  *
  * Files from spreadsheets are read too: with semicolons or tabs, empty rows, and a header with titles above it.
  */

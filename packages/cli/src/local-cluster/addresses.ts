@@ -103,7 +103,7 @@ export async function clusterIdAt(
   }
 }
 
-/** Those of `brokers` that answer with this cluster's id, no matter who started them. */
+/** Returns the brokers that are running, as shown by a response with this cluster's id at their address. */
 export async function answering(
   cluster: LocalCluster,
   brokers: readonly LocalBroker[],

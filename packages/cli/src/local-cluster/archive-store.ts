@@ -30,9 +30,8 @@ export type StoreSettings = Pick<NodeConfig, (typeof KEYS)[number]>;
 const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-archive`;
 
 /**
- * Returns the object store settings for a local cluster, or undefined if it has no store. It tests
- * the store without changing the cluster's files. A store that was configured earlier may be down
- * without failing the start.
+ * Returns the object store settings for a local cluster, or undefined if it has no store. It also
+ * tests the store: an unreachable one is an error if it is new, and otherwise only a warning.
  */
 export async function planStore(
   { host, out }: CommandContext,

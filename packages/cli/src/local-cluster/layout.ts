@@ -97,11 +97,11 @@ interface Description {
   readonly secure?: boolean;
 }
 
-/** A cluster as it exists, or as writeLayout will create it. */
+/** The local cluster that `relevo start` is about to run. Its files may not have been written yet. */
 export interface PlannedCluster extends LocalCluster {
   /** Whether the directory contains no cluster yet, or will be wiped. */
   readonly isNew: boolean;
-  /** Those of `brokers` that join an existing cluster. */
+  /** The brokers that this `relevo start` adds to an existing cluster. They are also listed in `brokers`. */
   readonly added: readonly LocalBroker[];
   /** How many brokers the cluster was created with. */
   readonly founders: number;
@@ -210,7 +210,7 @@ function protocolsIn(configFile: string): LocalBroker['protocols'] {
   return addresses;
 }
 
-/** Whether the broker has noted in its data directory that it was decommissioned. */
+/** Whether the broker was decommissioned, according to a marker file in its data directory. */
 export function isRetired(configFile: string): boolean {
   const config = configIn(configFile);
   return config !== undefined && existsSync(retirementFile(config));
@@ -273,7 +273,10 @@ function isWithin(directory: string, path: string): boolean {
 const realPath = (path: string): string =>
   existsSync(path) ? realpathSync(path) : join(realPath(dirname(path)), basename(path));
 
-/** Creates the missing files of the cluster; a new cluster starts with an empty directory. `amend` may add to the brokers' files. */
+/**
+ * Creates a local cluster's missing files. For a new cluster, it empties the directory first. The
+ * callback `amend` can edit the brokers' config files before any broker is started from them.
+ */
 export function writeLayout(
   cluster: PlannedCluster,
   environment: Environment = {},
@@ -450,8 +453,9 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     'cluster.id': cluster.clusterId,
     'node.id': broker.id,
     'process.roles': 'broker,controller',
-    // Only the cluster's original brokers get a static list of quorum voters. Those voters may be
-    // removed later, so an added broker discovers the quorum through the existing brokers.
+    // The cluster's original brokers get a static list of quorum voters. That list may be outdated
+    // by the time a broker is added, so added brokers discover the quorum through the existing
+    // ones.
     ...(broker.id <= size
       ? { 'controller.quorum.voters': voters.join(',') }
       : { 'controller.quorum.bootstrap.servers': others.join(',') }),

@@ -21,7 +21,10 @@ interface Addresses {
   readonly protocols: ReadonlyMap<ClientProtocol, string>;
 }
 
-/** Adds MQTT listeners as the options ask. New brokers (ids above `lastId`) also get one if any broker has one. */
+/**
+ * Returns the brokers with the MQTT listeners that --mqtt or --mqtt-port ask for. If the cluster
+ * already serves MQTT, added brokers (ids above `lastId`) get one even without those options.
+ */
 export function withMqtt<Broker extends Addresses>(
   brokers: readonly Broker[],
   lastId: number,

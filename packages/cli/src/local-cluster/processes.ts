@@ -27,7 +27,7 @@ export class BrokerProcess {
   readonly #child: ChildProcess;
   readonly #httpUrl: string;
   #end: BrokerEnd | undefined;
-  /** Size of the log file when this run began. */
+  /** The byte position in the broker's log file at which this process's output begins. */
   readonly #logStart: number;
 
   /** @param pretty Whether readable log lines are also shown on the host's stderr. */

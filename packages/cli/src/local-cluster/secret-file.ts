@@ -13,7 +13,7 @@ export function makeSecretFile(file: string): boolean {
   const secret = randomBytes(SECRET_BYTES).toString('base64url');
   writeFileSync(draft, `${secret}\n`, { mode: 0o600, flag: 'wx' });
   try {
-    // Unlike rename, link does not replace an existing file: if two processes race, the first one wins.
+    // Use link instead of rename, which would overwrite a secret that another process just created.
     linkSync(draft, file);
     return true;
   } catch (error) {

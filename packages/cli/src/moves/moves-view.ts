@@ -1,4 +1,4 @@
-/** Shows plans and running moves of replicas as text. */
+/** Formats planned and running partition reassignments as text. */
 import type { ListedMoves, MovePlan, PlannedMove, RunningMove } from '@relevo/client';
 import { table } from '../output.ts';
 import type { Style } from '../style.ts';

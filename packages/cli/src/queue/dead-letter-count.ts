@@ -16,7 +16,7 @@ export interface DeadLetterCount {
   readonly reason?: string;
 }
 
-/** `deadLetters` is null if the caller sees no dead-letter topic in the settings. */
+/** A share group with its dead-letter count, which is null if its settings show no dead-letter topic. */
 export type CountedQueue = DescribedQueue & { readonly deadLetters: DeadLetterCount | null };
 
 export async function withDeadLetters(admin: Admin, queue: DescribedQueue): Promise<CountedQueue> {

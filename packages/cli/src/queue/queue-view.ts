@@ -1,4 +1,4 @@
-/** Queues and jobs as text and as JSON. */
+/** Formats the output of `relevo queue`: share groups (queues) and their records (jobs). */
 import { printable } from '@relevo/base/printable';
 import type { DescribedQueueSetting, JobStatus, PeekedJob } from '@relevo/client';
 import { table } from '../output.ts';

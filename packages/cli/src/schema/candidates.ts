@@ -40,7 +40,7 @@ export interface Candidate {
 export interface Use {
   readonly topic: string;
   readonly part: RecordPart;
-  /** This field and the next three are set only for a schema loaded from the user's code, not a schema file. */
+  /** The `keyForm` option of a topic defined in the user's code. Schema files have only `topic` and `part`. */
   readonly keyForm?: unknown;
   readonly schemaIdIn?: unknown;
   readonly hasMaps?: boolean | undefined;

@@ -54,9 +54,9 @@ export async function registerSchemas(
   if (!allPass(verdicts, options)) context.out.note('nothing was registered');
   else
     for (const [candidate, verdict] of verdicts) {
-      // For a JSON Schema generated from code, the status `unchanged` ignores edits to descriptions
-      // and patterns. Register it anyway, to store such edits. Key schemas are excluded, because a
-      // new schema id would change the serialized keys.
+      // A JSON Schema generated from code counts as `unchanged` even if its descriptions or
+      // patterns were edited. Register it anyway, to store those edits. Do not do so for a key
+      // schema, because its new schema id would change the bytes of every record key.
       const mayRenew =
         candidate.type === 'JSON' &&
         isDerived(candidate.text) &&
@@ -153,7 +153,7 @@ async function verdictOn(
   return { subject, status, compatibility, errors: [...incompatibilities], warnings };
 }
 
-/** Checks compatibility locally, because a broker cannot while the schema's references are unregistered. */
+/** Checks compatibility in the CLI. The broker cannot check a schema that references unregistered schemas. */
 async function compareHere(
   schemas: SchemasAdmin,
   schema: Schema,

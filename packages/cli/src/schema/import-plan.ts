@@ -1,4 +1,4 @@
-/** Compares another registry with this one, and finds what an import must do, and what would make it fail. */
+/** Plans `schema import`: finds the schema versions to add or delete, and conflicts that would prevent that. */
 import { messageOf } from '@relevo/base/errors';
 import type { RegisteredSchema, SchemaQuery, SchemasAdmin, SubjectSummary } from '@relevo/client';
 import { contextOf, referencesIn } from '@relevo/domain/schema-contexts';
@@ -74,7 +74,7 @@ export async function planImport(
     }
   }
   const changed = new Set([...additions, ...deletions].map(({ subject }) => subject));
-  // These calls only validate the subject names: the broker rejects a request with an invalid one.
+  // Fetch each subject's settings only to validate its name: the broker rejects an invalid one.
   for (const subject of changed) await schemas.settings(subject);
   for (const context of new Set([...changed].map(contextOf)))
     if ((await schemas.settings(context)).mode === 'READONLY_OVERRIDE')

@@ -96,9 +96,9 @@ const matches = (patterns: readonly string[], name: string): boolean =>
   );
 
 /**
- * Returns the registry settings to import, by subject or by schema context (namespace). The
- * defaults of the contexts in `kept` must not be overwritten. So where the source registry's
- * defaults differ, they are set on each imported subject instead.
+ * Returns the settings to import, such as the compatibility level, by subject or by context (a
+ * namespace of subjects). `kept` has the contexts whose local defaults must stay. If the source
+ * registry's default differs from one of those, it is set on each imported subject instead.
  */
 function settingsFor(
   { defaults, subjects }: RemoteRegistry,

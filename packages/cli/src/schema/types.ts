@@ -53,7 +53,7 @@ export async function writeTypes(
       ? out.result({ subjects, code }, () => code.trimEnd())
       : out.bytes(Buffer.from(code));
   const file = pathOption(given, host.env);
-  // Git may have changed the line ends.
+  // Normalize line endings before comparing, because Git may have converted them to CRLF.
   const before = existsSync(file) ? savedText(await readFile(file)).replaceAll('\r\n', '\n') : '';
   const changed = before !== code;
   if (changed && check)

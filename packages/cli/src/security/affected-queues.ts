@@ -28,7 +28,7 @@ export async function watchQueues(
   };
 }
 
-/** Adds a line for each queue to the text of a result. */
+/** Appends a line for each share group to `text`, saying whether it can still write to its dead-letter topic. */
 export const withQueues = (text: string, queues: readonly DeadLetterRight[]): string =>
   [text, ...queues.map((one) => `queue ${one.queue} ${deadLetterText(one)}`)].join('\n');
 

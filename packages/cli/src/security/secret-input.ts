@@ -43,7 +43,7 @@ export async function passwordFromStdin(host: Terminal): Promise<string> {
   return askPassword(host, 'Password', 'Again');
 }
 
-/** Prompts for a password without echoing it. All questions must get the same answer. */
+/** Prompts for a password without echoing it. With several prompts, the user must type the same one each time. */
 export async function askPassword(
   { stdin, stderr }: Terminal,
   ...questions: readonly string[]

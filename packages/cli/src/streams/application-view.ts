@@ -11,7 +11,7 @@ import type { Style } from '../style.ts';
 import { durationText, plural } from '../units.ts';
 
 interface Lag extends Omit<TotalLag, 'lag'> {
-  /** Unread records. Null: no partition's lag is known. */
+  /** The total number of unread records, or null if the lag is unknown for all partitions. */
   readonly lag: number | null;
 }
 
@@ -23,7 +23,7 @@ export interface Summary extends Lag {
     readonly host: string;
     readonly address: string | null;
     readonly partitions: number;
-    /** Only the instances with the highest topology epoch get partitions. */
+    /** The version of the topology that this instance runs. Only instances with the newest one get partitions. */
     readonly topologyEpoch: number;
   }[];
 }

@@ -8,7 +8,7 @@ import { CommandError } from '../exit-codes.ts';
 
 const INTERNAL_TOPIC = /^([^.]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs)$/;
 
-/** For `catch`: an error with this code becomes undefined. */
+/** Returns a `catch` handler that swallows errors with this code, and rethrows all others. */
 export const ignoring =
   (code: RelevoError['code']) =>
   (error: unknown): undefined => {
@@ -34,9 +34,8 @@ export function checkExists(id: string, topics: readonly string[]): void {
 }
 
 /**
- * Finds a stream application's internal topics (`own`). A topic must both follow the naming pattern
- * and be listed in the application's stored topology, if there is one. Topics that only follow the
- * pattern are returned as `lookalikes`.
+ * Returns a stream application's internal topics as `own`. Topics that are named like internal
+ * ones, but that its stored topology does not list, are returned as `lookalikes` instead.
  */
 export function internalTopicsOf(
   id: string,
