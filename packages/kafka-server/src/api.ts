@@ -15,8 +15,8 @@ import type { WireError } from './error-numbers.ts';
 export const FORWARDING_BYTES: number = 64 * 1024;
 
 /**
- * Size limit for all requests except Produce, which `socket.request.max.bytes` limits. It ensures
- * that a request can be forwarded to a broker of any version.
+ * The size limit for requests other than Produce. It is low enough that a request can be forwarded
+ * over gRPC even to a broker of an older release.
  */
 export const MESSAGE_BYTES_MAX: number = EARLIER_RPC_MESSAGE_BYTES_MAX - FORWARDING_BYTES;
 
@@ -49,7 +49,7 @@ export interface KafkaClient {
    * Undefined if the client connects to each broker directly.
    */
   readonly onlyBroker: Endpoint | undefined;
-  /** What ApiVersions told about the client's software. Only `Workarounds` uses these fields. */
+  /** Whether the client's ApiVersions request identified it as librdkafka. Used to work around client bugs. */
   isLibrdkafka?: boolean;
   isJava?: boolean;
   hasSoftwareName?: boolean;

@@ -30,7 +30,7 @@ export interface Arriving {
 interface Taken {
   bytes: number;
   hasArrived: boolean;
-  /** The bytes that had arrived at the last check of the send rate, which was at `seenMs`. */
+  /** How many bytes of the request had arrived when the client's send rate was last checked. */
   seenBytes: number;
   seenMs: number;
 }
@@ -96,13 +96,13 @@ export class Arrivals {
       taken.seenBytes = arrivedBytes;
       taken.seenMs = nowMs;
     }
-    // Wake the connections that wait for memory, even if none was freed. To guarantee progress, the
-    // unpaused connection with the oldest request may exceed the memory limit. If back-pressure has
-    // since paused that connection, a waiting one now takes its place.
+    // Let the connections that wait for memory try again, even if none was freed. One connection is
+    // always allowed to exceed the memory limit, to avoid deadlock. If back-pressure has paused
+    // that connection, this privilege passes to another one, which may be waiting.
     this.#wake();
   }
 
-  /** The connection with the oldest incomplete request, ignoring those paused by back-pressure. */
+  /** Returns the connection with the oldest partly received request. Connections under back-pressure are skipped. */
   #first(): Arriving | undefined {
     for (const [connection, { hasArrived }] of this.#taken) {
       if (!hasArrived && !connection.isHeld) return connection;
@@ -114,7 +114,7 @@ export class Arrivals {
     const first = this.#first();
     if (first !== undefined && this.#waiting.has(first)) first.onRoom();
     for (const next of [...this.#waiting]) {
-      // Skip a producer that back-pressure has paused: it asks for memory again when it is resumed.
+      // Offer no memory to a producer under back-pressure. It asks again when it is resumed.
       if (next.isHeld) continue;
       next.onRoom();
       if (this.#waiting.has(next)) return;

@@ -34,7 +34,7 @@ export const LOGIN_APIS: ReadonlySet<number> = new Set([
 export interface ClientLoginOptions extends Omit<Applicant, 'caller'> {
   /** How soon a client must authenticate again (`connections.max.reauth.ms`). 0 means never. */
   readonly lifetimeMs: number;
-  /** Called when the login or a right in use is revoked. It must close the connection. */
+  /** Called when the client's login, or a permission that it uses, is revoked. It must close the connection. */
   readonly onRevoked: (reason: ApiError) => void;
 }
 

@@ -68,7 +68,7 @@ export class ClientThrottle {
     return rate === undefined ? request : limitedFetch(request, rate);
   }
 
-  /** Charges fetched bytes to the quota, and returns the response with any throttle time set. */
+  /** Counts a fetch response's bytes against the client's quota, and sets `throttleTimeMs` in throttled responses. */
   answered(caller: Caller, apiKey: number, response: unknown): unknown {
     const throttleTimeMs = this.#charge(
       caller,

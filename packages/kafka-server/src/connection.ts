@@ -138,7 +138,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   #isClosed = false;
   /** The socket has ended: nothing is sent any more. */
   #isGone = false;
-  /** True while the frame reader is delivering requests, so more may follow. */
+  /** True while received bytes are being parsed into requests, so that more requests may still be queued. */
   #isReading = false;
   /** The socket has ended, and no request is left to start. */
   #hasEnded = false;
@@ -272,8 +272,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     if (size <= UNCOUNTED_BYTES) return true;
     if (this.#deps.apis.get(apiKeyOf(start) ?? -1)?.isPipelined === true) this.#isProducer = true;
     if (this.isHeld) return false;
-    // Reserve no memory for a request that would have to wait for earlier ones. The frame reader
-    // asks for memory again when they are done.
+    // Allocate no buffer for an incoming request that could not start yet because of earlier ones
+    // on this connection. This check is repeated when those are done.
     const isProducing = this.#queue[this.#started - 1]?.api.isPipelined === true;
     if (this.#queue.length > this.#started || (this.#unanswered > 0 && !isProducing)) return false;
     return this.#deps.arrivals.take(this, size, this.#deps.clock.monotonicMs());
@@ -360,7 +360,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   readonly #flexibleFrom = (key: number): number =>
     this.#deps.apis.get(key)?.request.flexibleFrom ?? Infinity;
 
-  /** Sends the responses that are next, and starts the requests that may run. */
+  /** Sends the finished responses in request order, and starts the queued requests that may now run. */
   #advance(): void {
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;

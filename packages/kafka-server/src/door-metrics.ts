@@ -1,4 +1,4 @@
-/** What Prometheus is told about clients of the Kafka protocol. */
+/** Prometheus metrics for the Kafka protocol: open connections, request latencies and errors. */
 import { ERRORS } from '@relevo/base/errors';
 import type { Counter, Histogram, Metrics } from '@relevo/base/ports';
 import type { FetchResponse } from '@relevo/kafka-protocol/gen/fetch-response';

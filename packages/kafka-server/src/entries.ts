@@ -13,7 +13,7 @@ import { codeForName } from './topic-names.ts';
 
 /** Limit for the entries, such as topics to create, in one request. */
 const ENTRIES_MAX = 5000;
-/** Entries of one request that are handled at the same time. */
+/** The default limit for how many entries of one request, such as topics to create, are handled concurrently. */
 const AT_ONCE_MAX = 32;
 
 export interface EntriesDeps {

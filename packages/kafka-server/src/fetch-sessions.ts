@@ -80,7 +80,7 @@ class Session {
   readonly usesIds: boolean;
   readonly #byTopic = new Map<string, Map<number, ReadPartition>>();
   #all: readonly ReadPartition[] | undefined;
-  /** The version of the metadata in which the names of topics were looked up. */
+  /** The version of the cluster metadata with which this session's topic names were last resolved to ids. */
   #version = -1;
   epoch = 1;
   usedMs: number;
@@ -146,8 +146,8 @@ export interface FetchAsked {
   /** Whether the response lists only partitions with records, errors or changed offsets. */
   readonly isIncremental: boolean;
   /**
-   * Returns the fetch session id for the response, or 0 if there is no session. Call it after the
-   * partitions have been read.
+   * Returns the fetch session id for the response, or 0 for none. It creates the session if the
+   * client asked for a new one, so call it only once, when building the response.
    */
   readonly sessionId: () => number;
 }

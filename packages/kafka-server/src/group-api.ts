@@ -82,7 +82,7 @@ export function groupApi<Kind extends ClientCall, Request, Response>(
 export const groupsFor = ({ groupService }: GroupApiDeps, { client }: KafkaCall): GroupService =>
   client.onlyBroker === undefined ? groupService : groupService.passingOn;
 
-/** Codes that clients do not expect from a coordinator, and what they get instead. */
+/** Maps error codes that Kafka clients do not expect from a group coordinator to the codes sent instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   SHUTTING_DOWN: 'NOT_COORDINATOR',
   // A retry cannot help here, so send an error after which Kafka clients give up.
@@ -100,10 +100,7 @@ export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promi
   }
 }
 
-/**
- * Formats a client's host as Kafka does: "/ADDRESS". The host name, which Kafka never looks up,
- * would stand before the slash.
- */
+/** Formats a client's IP address as Kafka does, with a leading slash: `/10.0.0.1`. */
 export const hostText = ({ host }: Caller): string => (host.startsWith('/') ? host : `/${host}`);
 
 interface Claiming {

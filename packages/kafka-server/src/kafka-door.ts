@@ -1,4 +1,4 @@
-/** The interface for clients of the Kafka protocol, as a component of a broker. */
+/** The broker component that serves the Kafka protocol. It connects the listeners to the API handlers. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';

@@ -29,13 +29,13 @@ import { DoorMetrics } from './door-metrics.ts';
 import { ONLY_BROKER_ID } from './proxy/proxied-apis.ts';
 import type { Workarounds } from './workarounds.ts';
 
-/** How often idle and blocked connections are looked for. */
+/** How often to check for clients that are idle, or have stopped reading their responses. */
 const REVIEW_EVERY_MS = 1_000;
 /** A client that takes longer to read its responses is disconnected. */
 const BLOCKED_MAX_MS = 300_000;
 /** How long open requests may take to finish when the listeners close. */
 const GRACE_MS = 500;
-/** How long a client waits for a broker that is starting, before it must try another one. */
+/** How long a starting broker that has no cluster metadata yet keeps a new connection waiting before closing it. */
 const START_WAIT_MAX_MS = 5_000;
 const START_CHECK_EVERY_MS = 20;
 

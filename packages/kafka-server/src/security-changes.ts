@@ -23,7 +23,7 @@ interface Outcome<Entry> {
 export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<Request, Response> {
   readonly part: Part;
   readonly entriesOf: (request: Request) => readonly Entry[];
-  /** Returns the metadata records that carry out one entry. Throws to refuse only that entry. */
+  /** Converts one entry of the request, such as an ACL, to metadata records. If it throws, only that entry fails. */
   readonly recordsOf: (
     entry: Entry,
     state: Parameters<Decide>[0],

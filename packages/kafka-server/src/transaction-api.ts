@@ -15,8 +15,8 @@ import { retriedCode } from './retried-codes.ts';
 export type TransactionApiDeps = EntriesDeps & TransactionServices;
 
 /**
- * Returns `here` if this broker must be the transaction coordinator itself, or `any` if it may
- * forward the request. Only clients of `kafka.proxy`, which can reach just one broker, get `any`.
+ * Says where a transaction request may be served: only on this broker (`here`), or by forwarding it
+ * to the coordinator (`any`). Only requests that come through `kafka.proxy` are forwarded.
  */
 export const reachOf = ({ client }: KafkaCall): Reach =>
   client.onlyBroker === undefined ? 'here' : 'any';

@@ -28,8 +28,8 @@ export const WORKAROUNDS = {
   /** After OUT_OF_ORDER_SEQUENCE_NUMBER, the producer can write duplicates. See `sequence-gaps.ts`. */
   sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
   /**
-   * If the follower that a consumer reads from becomes the leader, the consumer may switch to the
-   * old leader and stay there, whatever error it gets. See `apis/01-fetch.ts`.
+   * A client bug: if the follower that a consumer fetches from becomes the leader, the consumer may
+   * keep fetching from the previous leader, despite all errors. See `apis/01-fetch.ts`.
    */
   stale_leader: { clients: 'librdkafka 2.16', upstream: 'confluentinc/librdkafka#5593' },
   /** The producer does not compress unless the broker announces version 0 of Produce. */
@@ -46,7 +46,7 @@ export const WORKAROUNDS = {
   overtaken_retry: { clients: 'Java 4.3', upstream: undefined },
   /** The consumer fails if OffsetFetch answers COORDINATOR_NOT_AVAILABLE. */
   offset_fetch_error: { clients: 'Java before 3.9', upstream: 'apache/kafka#16826' },
-  /** The client fails if a feature's lowest level is 0. */
+  /** These clients fail if ApiVersions reports a supported feature with a `minVersion` of 0. */
   feature_level: { clients: 'Java before 3.9', upstream: 'apache/kafka#16421' },
   /** kafka-go's consumer panics or starts over if it fetches an empty batch. See `empty-batches.ts`. */
   empty_batches: { clients: 'kafka-go 0.4.51', upstream: 'segmentio/kafka-go#874' },
@@ -61,8 +61,8 @@ export const WORKAROUNDS = {
    */
   negative_offset: { clients: 'KafkaJS 2.2.4', upstream: 'tulios/kafkajs#205' },
   /**
-   * The client takes any failure during SaslAuthenticate for a wrong password, even a closed
-   * connection, and its consumers end. See `apis/17-sasl-handshake.ts`.
+   * KafkaJS treats any failure during SaslAuthenticate, even a disconnect, as a wrong password, and
+   * stops its consumers. See `apis/17-sasl-handshake.ts`.
    */
   early_disconnect: { clients: 'KafkaJS 2.2.4', upstream: undefined },
   /** Batches have -1 as their maximum timestamp. See `patchMaxTimestamp`. */
@@ -81,8 +81,9 @@ const KAFKAJS_API_VERSIONS = 2;
 /** Limits for the cache of recently authenticated client ids: its entries, and the characters kept of each id. */
 const [LOGINS_MAX, CLIENT_ID_CHARS] = [5_000, 100];
 /**
- * How long a producer may be silent after AddOffsetsToTxn before it counts as stalled. librdkafka
- * looks for another coordinator only after it has waited for a second.
+ * A librdkafka producer that sends nothing for this long after AddOffsetsToTxn may hang, and is
+ * disconnected to wake it up. In its first second of waiting, it would not look for a new
+ * coordinator.
  */
 const SILENCE_MS = 2_000;
 /** How long librdkafka keeps an unused coordinator in its cache. */
@@ -143,7 +144,7 @@ export class Workarounds {
     return 'DUPLICATE_SEQUENCE_NUMBER';
   }
 
-  /** Whether this broker answers an OffsetFetch even if another one is the coordinator. */
+  /** Whether to forward an OffsetFetch to the coordinator, for a client that cannot handle NOT_COORDINATOR. */
   forwardsOffsetFetch({ client }: KafkaCall): boolean {
     if (client.isLibrdkafka === true) this.count('offset_fetch_anywhere');
     return client.isLibrdkafka === true;
@@ -159,9 +160,9 @@ export class Workarounds {
   }
 
   /**
-   * Fetch responses omit batches without records, except a final one, which lets the consumer
-   * advance. Up to Fetch v10 that one is omitted too: kafka-go uses those versions, and fails on
-   * empty batches.
+   * Decides which empty batches a Fetch response omits. Normally a trailing one is kept, so that
+   * the consumer's offset advances. Up to Fetch v10 all are omitted, because kafka-go uses those
+   * versions and fails on empty batches.
    */
   skippedEmpty({ version }: KafkaCall): SkippedEmpty {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
@@ -180,7 +181,10 @@ export class Workarounds {
     return !mayBeAdmin || (this.#logins.get(onHost) ?? this.#logins.get(anywhere)) === 'user';
   }
 
-  /** Remembers whether a KafkaJS client has logged in as the admin, to predict the user of its next connection. */
+  /**
+   * Records whether a KafkaJS client has logged in as the admin. `needsEarlyDisconnect` must guess
+   * that for the client's next connection, before the user name has been sent.
+   */
   observeLogin({ client, caller }: KafkaCall): void {
     const principal = client.login?.principal;
     if (principal?.kind !== 'user' || !mayBeKafkaJs(client)) return;
@@ -236,7 +240,7 @@ const mayBeKafkaJs = ({
   apiVersionsVersion = KAFKAJS_API_VERSIONS,
 }: KafkaCall['client']): boolean => apiVersionsVersion === KAFKAJS_API_VERSIONS;
 
-/** Returns two cache keys for a client's login: its client id with its host, and its client id alone. */
+/** Returns a client's two keys in the cache of recent logins: (client id, host), and the client id alone. */
 function loginKeys({ clientId, host }: KafkaCall['caller']): { onHost: string; anywhere: string } {
   const id = clientId.slice(0, CLIENT_ID_CHARS);
   return { onHost: JSON.stringify([id, host]), anywhere: JSON.stringify([id]) };

@@ -29,7 +29,7 @@ interface WrongBrokerDeps {
   readonly brokerId: number;
 }
 
-/** The requests of one API on one connection. */
+/** Tracks one connection's requests to one API, to detect that they keep going to the wrong broker. */
 interface Requests {
   unanswered: number;
   /** The current streak of responses that told the client to use another broker. */
@@ -89,8 +89,8 @@ function isRedirect(key: number, response: unknown, brokerId: number): boolean {
     );
   }
   if (key === FetchApi.key) {
-    // A Fetch counts as sent to the wrong broker if any partition points to another broker. The
-    // other partitions may succeed only because this broker happens to be their follower.
+    // A Fetch counts as misdirected if even one partition redirects the client to another broker.
+    // Success for the other partitions proves nothing: this broker may just be a follower of them.
     return (response as FetchResponse).responses.some(({ partitions }) =>
       partitions.some(
         (one) => isOther(one.currentLeader.leaderId) || isOther(one.preferredReadReplica),

@@ -41,7 +41,7 @@ const IDS_FROM = 13;
 /** The first Produce version that allows zstd. Clients that use older ones cannot read it. */
 const ZSTD_FROM = 7;
 const ZSTD = 4;
-/** From this version on, a batch adds its partition to the transaction (transaction.version 2). */
+/** The first Produce version that adds partitions to a transaction implicitly, without AddPartitionsToTxn. */
 const ADDS_PARTITIONS_FROM = 12;
 /**
  * The first Produce versions in which PRODUCER_FENCED and TRANSACTION_ABORTABLE may be returned. No
@@ -201,8 +201,8 @@ class Produced {
       }));
       return partitionProduceResponse({ ...failed, recordErrors });
     }
-    // Report a log start offset of 0 with UNKNOWN_PRODUCER_ID. If that offset is missing, the Java
-    // producer keeps retrying the same batch instead of bumping its epoch.
+    // Include a log start offset (0) with UNKNOWN_PRODUCER_ID. Without one, the Java producer keeps
+    // retrying the same batch instead of bumping its epoch.
     if (code === 'UNKNOWN_PRODUCER_ID')
       return partitionProduceResponse({ ...failed, logStartOffset: 0 });
     if (errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {

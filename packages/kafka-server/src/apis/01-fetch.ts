@@ -37,8 +37,8 @@ export function fetch(deps: ApiDeps): KafkaApi {
         return;
       }
       const { minBytes, maxBytes } = request;
-      // Ignore the rack of a client behind `kafka.proxy`, which cannot be redirected to a follower.
-      // A request forwarded by such a proxy has an empty `listener`.
+      // Disable fetching from followers for clients of `kafka.proxy`, which can reach only one
+      // broker. Their requests have `onlyBroker` set or, once forwarded, an empty `listener`.
       const { onlyBroker, listener } = call.client;
       const rack = onlyBroker === undefined && listener !== '' ? request.rackId : '';
       const upTo = readEndOf(request.isolationLevel);
@@ -149,9 +149,9 @@ function dataOf(
     logStartOffset,
   };
   if (outcome.kind === 'refused') {
-    // During a failover, a follower returns no records and no error, since an error would send the
-    // client to the failing leader. The offsets are -1, so the client does not think that it has
-    // reached the log end.
+    // While the partition's leader is being replaced, this follower returns an empty result. An
+    // error would send the client back to the failing leader. The high watermark is reported as -1,
+    // so that the client does not think that it has reached the log end.
     if (outcome.awaitsFailover) return partitionData({ ...known, records: NO_RECORDS });
     const isById = target.topic === '' && target.topicId !== '';
     const code = isById ? outcome.code : codeForName(outcome.code);

@@ -41,8 +41,8 @@ export const listOffsets = (deps: ApiDeps): KafkaApi =>
             partition: one.partitionIndex,
             leaderEpoch: one.currentLeaderEpoch,
             upTo: readEndOf(isolationLevel),
-            // Use `earliest` in place of an unsupported timestamp, only to detect leadership
-            // errors.
+            // An unsupported special timestamp gets UNSUPPORTED_VERSION later. Query `earliest` for
+            // it anyway, so that errors such as NOT_LEADER_OR_FOLLOWER take precedence.
             spec: specOf(one, version) ?? 'earliest',
           };
         }),

@@ -112,8 +112,8 @@ function responseOf(
 }
 
 /**
- * Picks the broker to report as the controller, to which clients send changes of topics. Any broker
- * will do, because each forwards them.
+ * Picks the broker to report as the controller. Clients send it admin requests such as
+ * CreateTopics. Any broker will do, because all forward those requests to the real controller.
  */
 export function controllerAmong(
   brokers: readonly Endpoint[],

@@ -59,8 +59,8 @@ export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, Offse
           knownTo(context.version, errorNumber(code)),
         ]),
     );
-    // If a topic is frozen (read-only, perhaps briefly), give the other partitions a retriable
-    // error too. Some clients retry a commit only if all its partitions have failed.
+    // If a topic is temporarily read-only ("frozen"), report a retriable error even for partitions
+    // whose commit succeeded. Some clients retry a commit only if all its partitions have failed.
     const otherwise = refusals.some(isFrozenRefusal) ? 'COORDINATOR_LOAD_IN_PROGRESS' : 'NONE';
     return responseOf(request, (topic, partition) => {
       if (refusals.length === 0) return 0;

@@ -13,8 +13,8 @@ export const HEARTBEAT: GroupApi<'classicHeartbeat', HeartbeatRequest, Heartbeat
   callOf: (request) => claimOf(request, request.generationId),
   answer: () => heartbeatResponse(),
   refuse: ({ errorCode }) =>
-    // Report success while the coordinator loads: members do not expect that error from Heartbeat.
-    // Once the group is loaded, they get a full session timeout.
+    // Report success instead of COORDINATOR_LOAD_IN_PROGRESS, which clients do not expect from
+    // Heartbeat. This is safe, because session timeouts start anew once the group is loaded.
     heartbeatResponse({
       errorCode: errorCode === errorNumber('COORDINATOR_LOAD_IN_PROGRESS') ? 0 : errorCode,
     }),

@@ -34,9 +34,9 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
           const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
-          // DescribeGroups is only for classic groups. Describing those needs no topic ACLs, so
-          // TOPIC_AUTHORIZATION_FAILED means that this is a KIP-848 group. Report "not a classic
-          // group" instead.
+          // Only describing a KIP-848 group checks topic ACLs, so TOPIC_AUTHORIZATION_FAILED means
+          // that this is such a group. DescribeGroups supports only classic groups, so report the
+          // wrong group type instead.
           const isHidden =
             thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
           const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);

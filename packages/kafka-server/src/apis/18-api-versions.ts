@@ -20,15 +20,16 @@ import { errorNumber } from '../error-numbers.ts';
 import type { Workarounds } from '../workarounds.ts';
 
 /**
- * The Kafka features that ApiVersions reports. Each is finalized at `level` once this cluster's
- * `metadata.version` reaches `from`.
+ * The Kafka feature flags that ApiVersions reports. Each is reported as enabled (finalized) at its
+ * `level` if the cluster's `metadata.version` is at least its `from`.
  */
 const FEATURES = [
-  // Consumer groups of KIP-848.
+  // Enables the consumer group protocol of KIP-848.
   { name: 'group.version', level: 1, from: 0 },
-  // The producer epoch is bumped for each transaction (KIP-890).
+  // Enables the transaction protocol of KIP-890, which bumps the producer epoch in each
+  // transaction.
   { name: 'transaction.version', level: 2, from: TRANSACTIONS_LEVEL },
-  // Share groups of KIP-932.
+  // Enables share groups (KIP-932).
   { name: 'share.version', level: 1, from: SHARE_GROUPS_LEVEL },
 ];
 

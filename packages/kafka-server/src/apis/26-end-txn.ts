@@ -9,7 +9,7 @@ import type { KafkaApi } from '../api.ts';
 import { coordinatorError, reachOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
-/** From this version on, the client uses transaction.version 2, and the response has its next epoch. */
+/** The first EndTxn version that bumps the producer's epoch, and returns the new one (transaction.version 2). */
 const NEW_EPOCH_FROM = 5;
 const KNOWN_FROM = { fenced: 2, abortable: 4 };
 

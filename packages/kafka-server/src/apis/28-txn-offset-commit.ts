@@ -26,7 +26,7 @@ const WITH_ABORTABLE = 4;
 /** From this version on, clients do not send AddOffsetsToTxn first (KIP-890). */
 const ADDING = 5;
 
-/** Codes that producers do not expect here, and what they get instead. */
+/** Maps error codes that producers do not expect from TxnOffsetCommit to the codes that are sent instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   GROUP_ID_NOT_FOUND: 'ILLEGAL_GENERATION',
   PRODUCER_FENCED: 'INVALID_PRODUCER_EPOCH',
@@ -45,8 +45,9 @@ export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
       );
       const final = refusals.filter((one) => !isFrozenRefusal(one));
       const codes = new Map(final.map((at) => [partitionName(at.topic, at.partition), at.code]));
-      // If a topic is frozen (read-only, perhaps briefly), give the other partitions a retriable
-      // error too. Some clients retry a commit only if all its partitions have failed.
+      // If a topic is temporarily read-only ("frozen"), report a retriable error even for
+      // partitions whose commit succeeded. Some clients retry a commit only if all its partitions
+      // have failed.
       const again =
         version > OF_KAFKAJS ? 'COORDINATOR_NOT_AVAILABLE' : 'UNKNOWN_TOPIC_OR_PARTITION';
       const otherwise = final.length < refusals.length ? again : 'NONE';

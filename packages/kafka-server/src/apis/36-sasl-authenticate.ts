@@ -17,7 +17,8 @@ export const saslAuthenticate = ({ logger, workarounds }: ApiDeps): KafkaApi =>
         const refusal = wireErrorOf(error, logger);
         const code = error instanceof ApiError ? error.code : undefined;
         const close = (): void => client.close(refusal.errorMessage);
-        // Clients give up after any error here, but most try again after a closed connection.
+        // If the broker temporarily cannot verify logins, disconnect instead of responding. Clients
+        // treat any SaslAuthenticate error as fatal, but most retry after a disconnect.
         if (code === 'LOGIN_UNAVAILABLE') close();
         else
           respond(

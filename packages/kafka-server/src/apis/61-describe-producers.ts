@@ -47,7 +47,7 @@ export const describeProducers = (deps: ApiDeps): KafkaApi =>
       }),
   });
 
-/** Removes repeated topics and partitions, because each may list thousands of producers. */
+/** Deduplicates the requested partitions. Otherwise each repeat could add thousands of producers to the response. */
 const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
   joined(
     topics,

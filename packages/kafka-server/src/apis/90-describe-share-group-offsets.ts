@@ -46,7 +46,7 @@ export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
       }),
   });
 
-/** The fields that name a topic in a response. An unknown topic has no id. */
+/** Returns a topic's name and id for the response. The id is omitted if the topic does not exist. */
 export const topicFields = ({
   topic: topicName,
   topicId,

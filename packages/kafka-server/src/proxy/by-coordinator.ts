@@ -31,7 +31,7 @@ const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {
   68: 'joinGroup',
 };
 
-/** Resources other than the group that some requests name, and that must be authorized too. */
+/** The optional fields of a group request that need an ACL check in addition to the group id. */
 interface Named {
   readonly transactionalId?: string;
   readonly subscribedTopicNames?: readonly string[] | null;
@@ -42,7 +42,7 @@ const UNREACHED: ConstructorParameters<typeof ApiError> = [
   'the coordinator did not answer: look for it again',
 ];
 
-/** The retriable error for a request to all brokers when no broker is available. */
+/** The error for a request that is forwarded to all brokers, such as ListGroups, if all of them are fenced. */
 const NOBODY = new ApiError(
   'COORDINATOR_NOT_AVAILABLE',
   'all brokers are fenced: try again when one has reached the controller',

@@ -109,10 +109,7 @@ class ProxiedFetch {
     else this.#look();
   }
 
-  /**
-   * Ends the long poll early: cancels the open requests, and asks all leaders for what they have
-   * now.
-   */
+  /** Ends the long poll early: cancels the forwarded fetches, and repeats them with a wait time of 0. */
   #hurry(): void {
     this.#deadlineMs = -Infinity;
     this.#discard();

@@ -10,7 +10,7 @@ import { serving } from './ask.ts';
 
 /** The API keys of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
 const OF_SETTINGS: ReadonlySet<number> = new Set([32, 33, 44]);
-/** Types of resources whose names are ids of brokers. */
+/** The config resource types whose resource name is a broker id. */
 const BROKER_TYPES: ReadonlySet<number> = new Set([RESOURCE.broker, RESOURCE.brokerLogger]);
 
 interface SettingsRequest {

@@ -1,4 +1,4 @@
-/** What the responses of ShareFetch and ShareAcknowledge have in common: errors of partitions, and leader hints. */
+/** Builds the per-partition errors and current-leader fields of ShareFetch and ShareAcknowledge responses. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type {
@@ -51,8 +51,8 @@ interface ByTopic<Data> {
 const NO_HINT: LeaderIdAndEpoch = { leaderId: -1, leaderEpoch: -1 };
 
 /**
- * Groups the partitions of a response by topic. A refused partition names its leader, if that is
- * another broker which the client can reach (KIP-951).
+ * Groups the partition results of a response by topic. For a failed partition, it adds the current
+ * leader (KIP-951), unless that is this broker or one that the client cannot reach.
  */
 export function byTopic<Data>(
   { endpoints, brokerId }: ShareApiDeps,
