@@ -13,7 +13,7 @@ export interface CertificateOptions {
   readonly subject: string;
   /** The names and IP addresses of a server. Default: none. */
   readonly hosts?: readonly string[];
-  /** How long the certificate is valid. Default: ten years for a CA, else 825, the most that macOS accepts. */
+  /** The validity in days. Default: 3650 for a CA, and otherwise 825, which is the most that macOS accepts. */
   readonly days?: number;
   /** Whether the certificate is a CA. Default: true if it has no issuer. */
   readonly isAuthority?: boolean;
@@ -48,7 +48,7 @@ export async function createCertificate(
   const certificate = await x509.X509CertificateGenerator.create({
     subject,
     issuer: parent?.subject ?? subject,
-    // The clocks of other machines may be behind.
+    // Backdate the certificate by a day, so that machines whose clocks are behind accept it.
     notBefore: new Date(Date.now() + (Math.min(days, 0) - 1) * DAY_MS),
     notAfter: new Date(Date.now() + days * DAY_MS),
     publicKey,

@@ -34,10 +34,9 @@ interface Open {
 }
 
 /**
- * The most connections whose peer is not yet known as a client or a node; beyond it, one is closed.
- * They are counted separately, so that clients cannot crowd out a node that has just connected. A
- * peer counts as a node only once it has authenticated, because anybody can call the cluster's
- * services.
+ * The limit for unidentified connections: those that have neither made a client request nor
+ * authenticated as a cluster node. Above it, one of them is closed. It is separate from the limit
+ * for clients, so that a node can still connect when clients have used up theirs.
  */
 const UNKNOWN_MAX = 1_000;
 
@@ -66,21 +65,21 @@ export class ConnectionLimiter {
     return this.#limits.callsPerConnection;
   }
 
-  /** Open client calls. */
+  /** The number of gRPC calls and streams that clients have open. */
   get calls(): number {
     return this.#clientCalls;
   }
 
-  /** Registers a new connection. If too many peers are not yet known as clients or nodes, it disconnects one. */
+  /** Registers a new connection. If too many connections are still unidentified, it closes one of those. */
   connected(peer: string, connection: ClientConnection): void {
-    // A client may use a port again before the end of its last connection is noticed here.
+    // Forget any earlier connection from this IP and port, whose close event may still be pending.
     this.disconnected(peer);
     this.#connections.set(peer, { connection, of: 'unknown', calls: 0, clientCalls: 0 });
     this.#owned.unknown += 1;
     if (this.#owned.unknown <= UNKNOWN_MAX) return;
     const idle = this.#oldest('unknown', 'idle');
-    // If only the new connection is idle, close the oldest unidentified one. That is unlikely to be
-    // a cluster node's, because a node authenticates within one round trip.
+    // Close an idle unidentified connection other than the new one, or else the oldest busy one.
+    // That hardly ever hits a cluster node, which identifies itself within one round trip.
     this.#close(idle === peer ? this.#oldest('unknown', 'any') : idle);
   }
 
@@ -108,7 +107,7 @@ export class ConnectionLimiter {
     this.#connections.delete(peer);
   }
 
-  /** The caller has proved to be a node of the cluster: its connection is never closed to make room. */
+  /** Records that the peer has authenticated as a cluster node, which exempts it from the connection limits. */
   proved(peer: string): void {
     const from = this.#connections.get(peer);
     if (from !== undefined) this.#assign(from, 'node');
@@ -120,7 +119,7 @@ export class ConnectionLimiter {
     this.#owned[owner] += 1;
   }
 
-  /** The least recently used connection. */
+  /** Returns the peer address of the least recently used connection of this kind (client, node or unknown). */
   #oldest(owner: Owner, which: 'idle' | 'any'): string | undefined {
     for (const [address, { calls, of }] of this.#connections) {
       if (of === owner && (which === 'any' || calls === 0)) return address;
@@ -136,7 +135,7 @@ export class ConnectionLimiter {
     from.connection.close();
   }
 
-  /** Counts the connection as a client's. At the limit it closes an idle one, or returns false if none is idle. */
+  /** Counts a connection towards the clients' limit, closing an idle one if necessary. False if there is no room. */
   #admit(from: Open): boolean {
     if (from.of !== 'unknown') return true;
     if (this.#owned.client >= this.#limits.connections) {

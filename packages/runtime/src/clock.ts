@@ -4,7 +4,10 @@ import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 
 /** Maximum delay of `setTimeout`, about 24 days. Longer delays are shortened to it. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
-/** An SDK timer of at least this length counts as a timeout: pending input is read before it fires. */
+/**
+ * SDK timers of at least this length are assumed to be timeouts. They fire only after the sockets
+ * have been read, so that a response that has already arrived does not time out.
+ */
 const TIMEOUT_MS_MIN = 100;
 
 export class SystemClock implements Clock {
@@ -22,7 +25,7 @@ export class NodeTimers implements Timers {
   #scheduled = false;
 
   after(delayMs: number, run: () => void): TimerHandle {
-    // Round up: if a timer fires early, its owner has to set another one.
+    // Round fractional delays up, so that the timer does not fire before the requested time.
     const timeout = setTimeout(run, Math.min(Math.ceil(delayMs), DELAY_MS_MAX));
     return { cancel: () => clearTimeout(timeout) };
   }
@@ -60,8 +63,8 @@ export class NodeTimers implements Timers {
 }
 
 /**
- * Like `setTimeout`, but input is read before `run` is called. After a block of the event loop, Node.js fires the
- * timers first, so a timeout would overtake an answer that has arrived long before.
+ * Like `setTimeout`, but reads the sockets before calling `run`. After the event loop was blocked,
+ * Node.js runs timers first, so a request would time out although its response has arrived.
  */
 export function timeoutAfterInput(delayMs: number, run: () => void): TimerHandle {
   let immediate: NodeJS.Immediate | undefined;

@@ -19,8 +19,8 @@ export interface CodecLibrary<Packed = Buffer> {
 /** A fast level, as in Kafka's clients. */
 const ZSTD_LEVEL = 3;
 /**
- * The native LZ4 library frees the memory of large results too late. So data of this size or more
- * is decompressed by our own code, and compressed with the library's synchronous function.
+ * The native LZ4 library is slow to free large output buffers. To save memory, data of this size or
+ * more is decompressed in JavaScript, and compressed with the library's synchronous function.
  */
 const LZ4_LARGE_BYTES = 2 << 20;
 

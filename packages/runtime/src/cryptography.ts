@@ -1,4 +1,4 @@
-/** The `Cryptography` port, from OpenSSL. */
+/** Implements the `Cryptography` interface with `node:crypto`. */
 import { createHash, createHmac, pbkdf2, timingSafeEqual } from 'node:crypto';
 import { promisify } from 'node:util';
 import type { Cryptography } from '@relevo/base/ports';

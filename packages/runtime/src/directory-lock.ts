@@ -1,16 +1,14 @@
 /**
- * An exclusive lock on a directory. It has two parts.
+ * An exclusive lock on a directory, made of a Unix socket and a file.
  *
- * The owner listens on the socket `.lock.socket`. If another process can connect to it, the owner is alive.
- * The socket closes with the process, however it ends. It still accepts connections while the process is
- * frozen, because the kernel does that. It also works between containers, which share the files but do not
- * see each other's processes.
+ * The process that holds the lock listens on `.lock.socket`. If another process can connect to that
+ * socket, the holder is alive. This works even if the holder is frozen or in another container, and
+ * the kernel closes the socket however the holder exits.
  *
- * The file `.lock` is for people, and for systems without sockets in the file system. It contains the owner's
- * process id and start time. To detect a stale lock (after SIGKILL or a power failure), we check whether that
- * process is still running; the start time detects a reused process id. A zombie process counts as ended,
- * because it has no open files. The file is written under another name and then linked, so it is never
- * incomplete.
+ * The file `.lock` contains the holder's process id and start time. It informs operators, and is
+ * the lock on systems without Unix sockets. It is stale if that process has exited or is a zombie,
+ * or if the start time shows that the id was reused. The file is written under a temporary name and
+ * then hard-linked, so it is never incomplete.
  */
 import {
   linkSync,
@@ -33,7 +31,7 @@ const TAKE_ATTEMPTS_MAX = 5;
 
 const LOCK_FILE = '.lock';
 
-/** Directories locked by this process. The file alone cannot tell our own lock from a stale one. */
+/** The directories that this process has locked. A lock file with our pid could also be a dead process's. */
 const held = new Set<string>();
 
 export function lockDirectory(directory: string): { release(): void } {
@@ -134,7 +132,7 @@ function isAlive(holder: string): boolean {
   try {
     process.kill(pid, 0);
   } catch (thrown) {
-    // EPERM: it is running as another user.
+    // EPERM (`DENIED`) means that the process exists, but belongs to another user.
     if (diskErrorFrom(thrown, 'signal', pidText).code !== 'DENIED') return false;
   }
   const now = statOf(pid);

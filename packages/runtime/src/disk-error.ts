@@ -14,7 +14,7 @@ const CODES: Readonly<Record<string, DiskErrorCode>> = {
 
 /** Converts a Node.js error. The message says what was done to which path. */
 export function diskErrorFrom(thrown: unknown, action: string, path: string): DiskError {
-  // Not `instanceof Error`: under jest, errors of Node.js itself belong to another realm.
+  // Avoid `instanceof Error`, which is false for Node's own errors when running under jest.
   const hasCode = typeof thrown === 'object' && thrown !== null && 'code' in thrown;
   const errno = hasCode ? String(thrown.code) : 'unknown error';
   const code = CODES[errno] ?? 'IO';

@@ -1,6 +1,7 @@
 /**
- * The `Disk` port on Node's file system. Writes, truncations and directory changes are synchronous, because
- * the page cache takes them in microseconds. The methods that return a promise use the thread pool.
+ * Implements the `Disk` interface with `node:fs`. Writes, truncations and directory changes are
+ * synchronous, as they only touch the page cache. Methods that return a promise use the thread
+ * pool.
  */
 import {
   closeSync,
@@ -69,7 +70,7 @@ function attempt<Result>(action: string, path: string, run: () => Result): Resul
 class NodeFile implements DiskFile {
   readonly path: string;
   readonly #fd: number;
-  /** Running calls on the thread pool. The descriptor is closed after the last one. */
+  /** The number of asynchronous operations in progress on this file. Closing the descriptor waits for them. */
   #pending = 0;
   #closed = false;
 
@@ -98,7 +99,7 @@ class NodeFile implements DiskFile {
     try {
       futimesSync(this.#open('touch'), wallMs / 1000, wallMs / 1000);
     } catch {
-      // Ignore the error: we may not own the file, or the file system may not support this call.
+      // Setting the modification time is optional. It fails on others' files and some file systems.
     }
   }
 
@@ -188,7 +189,7 @@ class NodeFile implements DiskFile {
     attempt('close', this.path, () => closeSync(this.#fd));
   }
 
-  /** Runs one call on the thread pool and keeps the descriptor open until it has finished. */
+  /** Runs an asynchronous file operation, and keeps the file descriptor from being closed until it has finished. */
   #offLoop<Result>(
     action: string,
     start: (settle: (error: Error | null, result?: Result) => void) => void,

@@ -42,7 +42,7 @@ export class AcceptedConnection {
     this.#announce();
   }
 
-  /** Whether HTTP/2's stream limit enforces the limit of client calls, so that excess calls wait at the caller. */
+  /** Whether calls above the per-connection limit wait at the client (by HTTP/2's stream limit) instead of failing. */
   get queuesCalls(): boolean {
     return !this.#hasClusterCalls;
   }

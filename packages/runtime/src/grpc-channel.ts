@@ -1,7 +1,7 @@
 /**
- * A `Channel` on top of grpc-js. A connection that fails or breaks is never used again. So each call after a
- * failure resolves the name and connects at once, and fails at once if nobody listens. The caller decides how
- * often to retry.
+ * A gRPC client channel on top of grpc-js. After a connection fails, the next call resolves the
+ * host name again and opens a new connection. There is no backoff here: callers decide when to
+ * retry.
  */
 import { Metadata, credentials, status as grpcStatus } from '@grpc/grpc-js';
 import type { CallCredentials, ChannelInterface, StatusObject } from '@grpc/grpc-js';
@@ -46,8 +46,8 @@ export interface DialOptions extends ConnectionOptions {
   /** The client id that is sent with each call, for quotas and the audit log. */
   readonly clientId?: string;
   /**
-   * Called once per channel, and returns a function that supplies each call's `authorization`
-   * header once the channel is connected. If that function rejects, the call fails with its error.
+   * Sets up authentication for a new channel. It returns a function that supplies the
+   * `authorization` header for each call. If that function rejects, the call fails with its error.
    */
   readonly login?: ((channel: Channel) => Authorize) | undefined;
 }
@@ -188,7 +188,7 @@ interface ClientStreamOptions {
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
   /** Whether the peer may authorize the call by this node's certificate. */
   readonly usesCertificate: boolean;
-  /** When the call fails, as a value of `Date.now()`. */
+  /** The time, in ms since 1970, at which the call fails with DEADLINE_EXCEEDED. Infinity for no deadline. */
   readonly deadline: number;
   readonly createCall: (channel: ChannelInterface) => GrpcCall;
 }
@@ -205,7 +205,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
    */
   #deadlineTimer: TimerHandle | undefined;
   #reader: MessageReader | undefined;
-  /** Set when the first message has been written. */
+  /** Writes messages directly, bypassing grpc-js's upper layers. Available once the first message was sent. */
   #writer: DirectWriter | undefined;
 
   constructor(encoder: Codec<Out>, decoder: Codec<In>, options: ClientStreamOptions) {

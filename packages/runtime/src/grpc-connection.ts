@@ -1,7 +1,7 @@
 /**
- * One connection to a peer, which may return from a restart at another IP address. grpc-js would dial
- * the addresses that it knows until they fail, and a silent one takes minutes to fail. So names are
- * resolved here, and each grpc-js channel gets one IP address.
+ * One gRPC connection to a peer, whose IP address may change when it restarts. grpc-js would keep
+ * trying the old address, which can take minutes to time out. So this module resolves the host
+ * name itself, and gives each grpc-js channel a single IP address.
  *
  *   dialling --an address answers--> connected --it breaks, or the peer has moved--> ended
  *   dialling --the name is unknown, all addresses fail, or the time is up--> ended
@@ -72,7 +72,7 @@ export class GrpcConnection {
   #connected: Attempt | undefined;
   #watchdog: Watchdog | undefined;
   #probeMs: number = SILENCE_MS;
-  /** When the last call began, if the peer has sent nothing since. */
+  /** The start time of the most recent call. It is reset to undefined whenever the peer sends anything. */
   #unansweredSinceMs: number | undefined;
   #ended = false;
 
@@ -87,7 +87,7 @@ export class GrpcConnection {
     void this.#redial();
   }
 
-  /** Whether further calls need a new connection. */
+  /** Whether this connection has failed or is closing, so that it takes no new calls. */
   get ended(): boolean {
     return this.#ended;
   }
@@ -108,7 +108,7 @@ export class GrpcConnection {
       if (nowMs - startMs > STALE_DNS_MS_MAX) this.#nextCheckMs = Infinity;
       return;
     }
-    // The new IPs are probed first, because another DNS server may have given a stale answer.
+    // Drop the connection only if one of the new IPs is reachable: this DNS answer may be stale.
     const probes = ips.map((host) => probe({ host, port: this.#peer.port }, this.#probeMs));
     if ((await Promise.all(probes)).includes('accepted'))
       this.#fail(`the connection to ${this.#address} broke: the name no longer leads to ${ip}`);
@@ -274,7 +274,10 @@ export class GrpcConnection {
     else this.#watchSilence(ip);
   }
 
-  /** Whether DNS no longer lists `ip` and `ip` is silent. DNS alone may just be rotating a balancer's addresses. */
+  /**
+   * Whether the peer has left `ip`: DNS no longer lists it, and connecting to it times out. Both
+   * are required, because DNS may list only some of a load balancer's working addresses at a time.
+   */
   async #hasMovedFrom(ip: string): Promise<boolean> {
     const ips = (await addressesOf(this.#peer.host)) ?? [];
     if (ips.length === 0 || ips.includes(ip) || !this.#isSilent()) return false;

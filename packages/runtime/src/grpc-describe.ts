@@ -46,11 +46,11 @@ const method = <Kind extends Route['kind']>(
   response: bytes,
 });
 
-/** How often readiness is looked at for a caller that watches it. */
+/** How often the node's readiness is polled while a gRPC `Health/Watch` stream is open. */
 const WATCH_INTERVAL_MS = 250;
 
 export interface DescribeOptions {
-  /** Whether the health service says SERVING, for the server and for each service. */
+  /** Whether the node is ready. The gRPC health service reports this as SERVING or NOT_SERVING for all services. */
   readonly isReady: () => boolean;
 }
 
@@ -75,7 +75,7 @@ export function describingRoutes(
     try {
       handlers = await loaded;
     } catch (error) {
-      // The next call tries again.
+      // Do not cache the failure, so that the next call tries to load the handlers again.
       loaded = undefined;
       logger.error('cannot load health and reflection', { path, error });
       const what = `cannot serve ${path}: ${messageOf(error)}`;
@@ -117,7 +117,7 @@ const watchRoute = (path: string, handlerOf: HandlerOf): Route =>
       handler.run(call);
     });
     cancelOnFailure(started, stream);
-    // If the caller hangs up while the handler is still loading, cancel it once it has started.
+    // The handler loads lazily. If the call ends before that, tell the handler once it has started.
     const cancel = (): void => void call.emit('cancelled');
     return { onEnd: () => void started.then(cancel, cancel) };
   });

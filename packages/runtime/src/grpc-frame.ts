@@ -5,7 +5,7 @@ import { memory } from './memory.ts';
 /** gRPC puts a flag for compression and the length in front of each message. */
 export const HEADER_BYTES = 5;
 
-/** An encoded message, with room for gRPC's header. Its memory is used again after it was sent. */
+/** An encoded gRPC message with its 5-byte header, in a buffer that goes back to a pool after sending. */
 export class Frame {
   /** The size of the message, without gRPC's header. */
   readonly length: number;
@@ -37,7 +37,7 @@ export class Frame {
     return this.#bytes;
   }
 
-  /** The message was sent. From now on its bytes may change. */
+  /** Returns the frame's buffer to the pool. Call it only after the message was sent. */
   release(): void {
     memory.give(this.#bytes);
   }

@@ -39,7 +39,10 @@ export function withoutRetryBuffer(channel: Channel): void {
   internalChannel.createRetryingCall = internalChannel.createLoadBalancingCall;
 }
 
-/** Credentials that let `secure` do the TLS handshake. grpc-js's own lack options, and cannot be updated. */
+/**
+ * Creates gRPC credentials whose TLS handshake is done by the callback `secure`. The built-in
+ * credentials of grpc-js lack some TLS options, and their certificates cannot be replaced.
+ */
 export function credentialsWith(secure: (socket: Socket) => Promise<Socket>): ChannelCredentials {
   return new (class extends ChannelCredentials {
     override _isSecure = (): boolean => true;
@@ -74,7 +77,7 @@ interface Decoder {
   write(data: Buffer): readonly Buffer[];
 }
 
-/** grpc-js's lowest call layer. Servers have `stream`; clients `http2Stream` and `sendMessageWithContext`. */
+/** The private fields of grpc-js's innermost call object. Servers have `stream`, and clients `http2Stream`. */
 interface WireCall {
   decoder: Decoder;
   readonly stream?: Http2Stream;

@@ -1,6 +1,6 @@
 /**
- * A `Listener` on a grpc-js server. An interceptor handles the calls before grpc-js wraps them in Node.js
- * streams. So we can count messages in bytes and read them one by one.
+ * A gRPC server on top of grpc-js. It handles calls in an interceptor, to bypass grpc-js's Node.js
+ * streams, which read ahead and limit their buffers by message count instead of by bytes.
  */
 import { constants } from 'node:http2';
 import type { ServerHttp2Session } from 'node:http2';
@@ -88,7 +88,10 @@ export class GrpcListener implements Listener {
   /** Set only while a socket is injected into grpc-js. It tells `#onSession` where that socket comes from. */
   #injected: Origin | undefined;
   readonly #calls: Set<ServerCall> = new Set();
-  /** Clients and nodes get separate memory pools for large requests, because client calls may wait for nodes. */
+  /**
+   * The memory for receiving large requests. Clients and cluster nodes have separate pools, because
+   * a client's call may hold memory while it waits for a call between nodes.
+   */
   readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
   /** Clients and cluster nodes have separate budgets of event-loop time, so that nodes never wait for clients. */
   readonly #budgets: Readonly<Record<Audience, ThreadBudget>>;
@@ -186,7 +189,8 @@ export class GrpcListener implements Listener {
     const options = { origin, clients: this.#clients, announced: this.#announced };
     this.#accepted.set(session, new AcceptedConnection(session, options));
     session.setLocalWindowSize(WINDOW_BYTES);
-    // Invalid data ends only its own connection.
+    // Ignore session errors, such as invalid HTTP/2. Without a listener they would crash the
+    // process.
     session.on('error', () => undefined);
   }
 
@@ -280,7 +284,7 @@ function neverCalled(): never {
   throw new Error('the interceptor should have handled this call');
 }
 
-/** Takes over a call before grpc-js wraps it in a stream. */
+/** An intercepted call that runs our callback `take` instead of grpc-js's normal handling. */
 class TakenCall extends ServerInterceptingCall {
   readonly #take: () => void;
 
@@ -302,7 +306,7 @@ interface CallOwner {
   readonly disconnect: () => void;
 }
 
-/** A call of any kind, from its headers to its status. */
+/** The server side of one gRPC call, whether unary or streaming. */
 class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #route: Route;
   readonly #call: ServerInterceptingCallInterface;
@@ -310,7 +314,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #onReleased: () => void;
   readonly #disconnect: () => void;
   readonly #turnstile: Turnstile;
-  /** The method as the `ThreadBudget` reports it, such as `gRPC Produce/Stream`. */
+  /** The name of this call's method in the event-loop usage statistics, such as `gRPC Produce/Stream`. */
   readonly #requestName: string;
   /** True until the `ThreadBudget` gives this call the event-loop time to start. */
   #isNew = true;
@@ -512,7 +516,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     if (this.#route.kind === 'bidi') {
       if (this.tellHalfClose()) return;
       this.tellEnd(undefined);
-      // Clients in other languages wait until our side ends too.
+      // End the server's side too, because gRPC clients in other languages wait for that.
       this.end();
     } else if (!this.#requested) {
       this.cancel(new RpcError('INVALID_ARGUMENT', 'the call ended without a request'));

@@ -16,16 +16,16 @@ export const WRITE_AHEAD_BYTES: number = 1024 * 1024;
 export const CONCURRENT_CALLS_MAX = 1000;
 /** Time limit for connecting: the host may be down, or the process may hang. */
 export const CONNECT_TIMEOUT_MS = 5000;
-/** While a peer is being dialled, its name is resolved and a further address is tried this often. */
+/** While connecting to a peer, another of its IP addresses is tried, or DNS is asked again, at this interval. */
 export const REDIAL_MS = 250;
 /** While a call is unanswered, the connection checks this often whether the peer has a new IP address. */
 export const SILENCE_MS = 500;
-/** How often pings look for half-open connections. Higher protocols have their own, much faster heartbeats. */
+/** The interval of HTTP/2 pings, which detect half-open connections. Failover relies on faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
 /** If the reset of a stream cannot be sent within this time, the whole connection is closed. */
 export const RESET_TIMEOUT_MS = 1000;
-/** Time for cancelled calls to inform their callers before the connections are closed. */
+/** At shutdown, how long a server waits for the errors of cancelled calls to be sent before it disconnects. */
 export const CANCEL_FLUSH_MS = 250;
 
 const COMMON: ChannelOptions = {
@@ -38,12 +38,12 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
   ...COMMON,
   'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
   'grpc-node.flow_control_window': WINDOW_BYTES,
-  // One connection per channel, without a proxy or service-config lookups.
+  // Give each channel its own connection, and disable HTTP proxies and service-config lookups.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
   'grpc.service_config_disable_resolution': 1,
-  // Our own code retries. With retries in grpc-js, it would keep copies of messages, and count them as
-  // written before they are.
+  // Disable grpc-js's retries, because Relevo retries by itself. They would make grpc-js keep a
+  // copy of each message, and report it as written too early.
   'grpc.enable_retries': 0,
   'grpc.retry_buffer_size': 0,
   'grpc.per_rpc_retry_buffer_size': 0,
@@ -58,5 +58,5 @@ export const SERVER_OPTIONS: ChannelOptions = {
   'grpc.max_receive_message_length': EARLIER_RPC_MESSAGE_BYTES_MAX,
 };
 
-/** A caller names the node that it expects in this header. That node, and no other, sends the header back. */
+/** The header in which a caller names the node that it wants to reach. A server echoes it only if it is that one. */
 export const NODE_HEADER = 'relevo-node';

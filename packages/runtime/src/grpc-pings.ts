@@ -1,13 +1,13 @@
 /**
- * Pings the peer of an HTTP/2 connection, and reports its silence. The pings of grpc-js would close the
- * connection by themselves, even if the answer is only unread because this process was blocked.
+ * Pings the peer of an HTTP/2 connection, and reports timeouts. It replaces the keepalive of
+ * grpc-js, which would close a healthy connection if this process is too busy to read the reply.
  */
 import type { Http2Session } from 'node:http2';
 import { KEEPALIVE_INTERVAL_MS, KEEPALIVE_TIMEOUT_MS, SILENCE_MS } from './grpc-options.ts';
 
 interface PingEvents {
   onAnswer?(): void;
-  /** A ping has timed out. This is called again and again, until the answer arrives. */
+  /** Called repeatedly while the reply to a ping is overdue, with the time waited so far. */
   onSilence(silentMs: number): void;
 }
 
@@ -29,7 +29,7 @@ export class Pings {
     if (this.#isWaiting) this.send();
   }
 
-  /** Pings now. `onAnswer` is called only for the answer to this very ping. */
+  /** Sends a ping now. `onAnswer` is called when this ping is acknowledged, and not for earlier ones. */
   send(onAnswer?: () => void): void {
     if (!this.#isWaiting) this.#wait(SILENCE_MS);
     if (this.#session === undefined || this.#session.destroyed) return;
@@ -51,7 +51,10 @@ export class Pings {
     this.#after(KEEPALIVE_INTERVAL_MS, () => this.send());
   }
 
-  /** Times a ping with many short timers, so that a stall of this process is not counted as the peer's silence. */
+  /**
+   * Waits for a ping's reply. It counts short timer ticks instead of reading the clock, so that
+   * time during which this process was blocked does not count towards the timeout.
+   */
   #wait(silentMs: number): void {
     this.#isWaiting = true;
     this.#after(SILENCE_MS, () => {

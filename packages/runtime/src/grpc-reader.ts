@@ -7,7 +7,7 @@ import { HEADER_BYTES } from './grpc-frame.ts';
 const NONE: readonly Buffer[] = [];
 
 export class MessageReader {
-  /** The size of the message that is arriving; 0: none is. */
+  /** The full size of the partly received message, or 0 if there is none. */
   messageBytes = 0;
   readonly #bytesMax: number;
   readonly #onMessage: (message: Buffer) => void;
@@ -15,7 +15,7 @@ export class MessageReader {
   #pieces: Buffer[] = [];
   #piecesBytes = 0;
   #neededBytes = 0;
-  /** Set by the first compressed message. grpc-js decompresses it, and gets all later ones to keep the order. */
+  /** True once a compressed message has arrived. From then on grpc-js decodes all messages, to keep their order. */
   #isHandedOver = false;
 
   constructor(bytesMax: number, onMessage: (message: Buffer) => void) {
@@ -29,8 +29,8 @@ export class MessageReader {
   }
 
   /**
-   * Takes the bytes that grpc-js has received, and delivers the complete messages. From the first
-   * compressed one on, it returns them for grpc-js to decode. Throws if a message is too large.
+   * Splits received bytes into messages, and passes them to `onMessage`. A compressed message and
+   * all later ones are returned instead, for grpc-js to decode. Throws if a message is too large.
    */
   write(data: Buffer): readonly Buffer[] {
     let bytes = data;

@@ -82,7 +82,7 @@ function plain(details: string, address: string): string {
   return `${address}: ${details}`;
 }
 
-/** A newer broker may send codes that we do not know. */
+/** Parses an error code's name. Unknown names, as from a newer broker, become UNKNOWN_SERVER_ERROR. */
 const codeNamed = (name: string): ErrorCode =>
   name in ERRORS ? (name as ErrorCode) : 'UNKNOWN_SERVER_ERROR';
 

@@ -1,6 +1,6 @@
 /**
- * The common part of client and server streams: a write queue measured in bytes, reading only while all
- * messages are delivered, and a single `onEnd` as the last event.
+ * The base class of client and server gRPC streams. It limits the send queue by bytes, and stops
+ * reading from the network while received messages are still waiting for the handler.
  *
  *   open --end()--> ending (queued messages are sent) --> half closed
  *   any --finish(error)--> finished: `onEnd` is called, then nothing more happens
@@ -37,14 +37,14 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   #halfClosed = false;
   #reading = false;
   #paused = false;
-  /** The stream has no time left in this event-loop turn, and waits for `wake`. */
+  /** True while message delivery is suspended because the stream has used up its event-loop time. */
   #resting = false;
   readonly #allowance = new Allowance(() => this.wake());
   #delivering = false;
   /** Received messages that have not been delivered yet, for example because we are paused. */
   #held: Buffer[] = [];
   #source: Readable | undefined;
-  /** The peer has ended normally; reported after the held messages have been delivered. */
+  /** Whether the peer has finished sending. The handler is told only after it has received all buffered messages. */
   #peerEnded = false;
   #halfCloseTold = false;
   #endTold = false;
@@ -69,13 +69,13 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract undecodable(error: unknown): RpcError;
   /** The peer has ended and all its messages have been delivered. May be called more than once. */
   protected abstract peerEnded(): void;
-  /** Our own handler threw. */
+  /** Called when one of the stream's event handlers, such as `onMessage`, has thrown. */
   protected abstract handlerFailed(thrown: unknown): void;
   /** Whether the connection is up. Until then only one message may be written: grpc-js buffers no more. */
   protected abstract isConnected(): boolean;
   /** Called just before a received message is passed to the handler. */
   protected delivering(): void {}
-  /** Calls `deliver` within the stream's time budget. False means that the stream must pause its deliveries. */
+  /** Delivers a message, subject to the limit on event-loop time. Returns false if delivery must pause. */
   protected inTurn(deliver: () => void): boolean {
     return this.#allowance.use(deliver);
   }
@@ -265,7 +265,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     while (isConnected ? this.#writingBytes < WRITE_AHEAD_BYTES : this.#writes === 0) {
       const first = this.#queue[this.#queueStart];
       if (first === undefined) break;
-      // A queue that never runs empty must not keep large messages alive after they are sent.
+      // Clear the slot, so that the message can be garbage-collected once it is sent.
       this.#queue[this.#queueStart] = undefined;
       const joined = [first.withHeader];
       let bytes = first.length;
@@ -307,7 +307,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   }
 }
 
-/** Small messages are joined into one write up to this size. Such small buffers are never pooled. */
+/** Small messages are joined into one write up to this size. They are too small to use the buffer pool. */
 const JOINED_BYTES_MAX = 16 * 1024;
-/** How many sent entries may remain in the queue before they are removed. */
+/** The send queue's array is compacted once it starts with more than this many slots of already sent messages. */
 const QUEUE_SLACK = 1024;

@@ -15,7 +15,7 @@ export interface GrpcTransportOptions {
   readonly logger: Logger;
   /** Adds health checks and reflection to each listener. Default: none. */
   readonly describe?: DescribeOptions | undefined;
-  /** Counts and limits what clients have open. Default: with the default limits. */
+  /** Limits the connections and calls of clients. Default: a new limiter with `CLIENT_LIMITS`. */
   readonly clients?: ConnectionLimiter;
   /** Shares the event loop's time among clients. Default: each listener has its own budget. */
   readonly threadBudget?: ThreadBudget;

@@ -15,7 +15,7 @@ import { Pings } from './grpc-pings.ts';
 const FROZEN_MS = 2000;
 /** How long to wait for a ping's answer, both before and after testing the peer with a new connection. */
 const HEAD_START_MS = 300;
-/** Calls that queue at the peer's stream limit are reported once this many checks in a row have found some. */
+/** How many checks in a row must find calls waiting at the peer's HTTP/2 stream limit before that is reported. */
 const CHECKS_AT_LIMIT = 3;
 const REPORT_GROWTH = 10;
 
@@ -37,7 +37,7 @@ export class Watchdog {
   readonly #pings: Pings;
   readonly #timer: NodeJS.Timeout;
   #session: Http2Session | undefined;
-  /** The wall-clock time of the last check. The monotonic clock may stand still in a frozen machine. */
+  /** When the watchdog last ran. It is wall-clock time, because the monotonic clock may miss a machine's freeze. */
   #checkedMs: number = Date.now();
   #wakeUps = 0;
   #checksAtLimit = 0;

@@ -12,12 +12,15 @@ type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail 
 /** How far the heap may grow between full collections, in percent of the live heap. */
 const QUIET_GROWTH = 35;
 const BUSY_GROWTH = 300;
-/** The extra heap growth that a busy broker gets between full garbage collections is capped at this size. */
+/** Under load, the heap may grow more between full garbage collections. This caps that raised allowance. */
 const BUSY_GROWTH_BYTES_MAX = 160 * 2 ** 20;
-/** This many full GCs within `BUSY_WITHIN_MS` mean that the broker is busy. An idle process can have three. */
+/** The broker counts as busy after this many full GCs within `BUSY_WITHIN_MS`. Three occur even when it is idle. */
 const BUSY_COLLECTIONS = 4;
 const BUSY_WITHIN_MS = 5_000;
-/** If the live heap grew by this factor since the last full GC, the broker counts as loading state, not as busy. */
+/**
+ * Frequent full GCs normally indicate heavy traffic. A GC is not counted as such a sign if the live
+ * heap has grown by this factor since the previous one, as it does while state is being loaded.
+ */
 const LOADING_FACTOR = 1.1;
 /** How long a busy broker keeps the higher heap limit. It is then lowered, to see whether it is still needed. */
 const BUSY_FOR_MS = 60_000;
@@ -27,7 +30,7 @@ export class HeapGrowth {
   #busyUntilMs = 0;
   #liveBytes = 0;
 
-  /** Notes a full collection, and what has survived it. Returns by how many percent the heap may grow from now on. */
+  /** Call this after each full GC. Returns by how many percent the heap may grow before the next one. */
   collected(nowMs: number, liveBytes: number): number {
     this.#recentMs = this.#recentMs.filter((ms) => nowMs - ms < BUSY_WITHIN_MS);
     if (liveBytes < this.#liveBytes * LOADING_FACTOR) this.#recentMs.push(nowMs);

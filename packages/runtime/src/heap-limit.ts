@@ -1,8 +1,8 @@
 import { getHeapStatistics } from 'node:v8';
 
 /**
- * Returns the heap limit for long-lived objects. V8's `heap_size_limit` includes the young
- * generation, so it is much too high if `--max-old-space-size` is small. The lower one is used.
+ * Returns the heap limit for long-lived objects: the lower of `--max-old-space-size` and V8's
+ * `heap_size_limit`. The latter alone can be far too high, as it includes the young generation.
  */
 export function heapLimitBytes(): number {
   const flags = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');

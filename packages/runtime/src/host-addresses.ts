@@ -47,8 +47,8 @@ async function lookUp(host: string): Promise<string[]> {
 }
 
 /**
- * The IP addresses at which other hosts reach this one; undefined if the system does not tell.
- * IPv6 counts only without IPv4, because hosts replace their temporary IPv6 addresses daily.
+ * Returns this machine's routable IP addresses, or undefined if they cannot be listed. IPv6
+ * addresses, which may change daily, are returned only if there is no IPv4 address.
  */
 export function ownAddresses(): readonly string[] | undefined {
   try {
@@ -57,7 +57,7 @@ export function ownAddresses(): readonly string[] | undefined {
     const v4 = routed.filter(({ family }) => family === 'IPv4');
     return (v4.length > 0 ? v4 : routed).map(({ address }) => address);
   } catch {
-    // Sandboxes may forbid the netlink socket that this needs.
+    // Listing the network interfaces needs a netlink socket, which some sandboxes forbid.
     return undefined;
   }
 }
@@ -68,8 +68,8 @@ export function probe({ host, port }: HostPort, timeoutMs: number): Promise<Prob
     const socket = connect({ host, port });
     let resolved = isIP(host) !== 0;
     const giveUp = (): void => settle(resolved ? 'silent' : 'unknown');
-    // `setImmediate` lets Node.js poll the socket first, in case it connected while we were
-    // blocked.
+    // Give up only after a `setImmediate`, so that Node.js polls the socket once more. It may have
+    // connected while the event loop was blocked.
     const timer = setTimeout(() => setImmediate(giveUp), timeoutMs);
     const settle = (result: ProbeResult): void => {
       clearTimeout(timer);

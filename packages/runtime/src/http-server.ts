@@ -21,11 +21,11 @@ export interface HttpServerOptions {
   readonly unready: (excluded?: 'disk') => string | undefined;
   /** Problems that need attention although the process is ready. `/readyz` lists the first 20. */
   readonly warnings?: () => readonly string[];
-  /** Rejects if the caller may not see metrics and warnings, which name topics. Default: all may. */
+  /** Authorizes access to metrics and warnings, which reveal topic names. It rejects to deny. Default: allow all. */
   readonly admit?: (origin: Origin, authorization: string | undefined) => Promise<void>;
   /** Lazily creates the handler for paths other than `/metrics`, `/healthz` and `/readyz`. Default: 404. */
   readonly others?: (() => Promise<Handler>) | undefined;
-  /** A port with TLS or other protocols to serve on, instead of binding `host` and `port`. */
+  /** If set, the server gets its connections from this TLS or multi-protocol port, and binds no port itself. */
   readonly shared?: SharedPort | undefined;
 }
 
@@ -34,7 +34,7 @@ const WARNINGS_MAX = 20;
 const IDLE_MS = 30_000;
 /** The timeout of HTTP API requests. It is longer than any wait that a request can ask for. */
 const SILENCE_MS = 120_000;
-/** The header limit is high, because the HTTP API's cursors grow with the number of partitions. */
+/** The size limit for a request's URL and headers. It is high, as a read cursor has an offset for each partition. */
 const HEADER_BYTES_MAX = 64 * 1024;
 
 export interface HttpServer {

@@ -94,7 +94,7 @@ export class JwtVerifier implements TokenVerifier {
     }
   }
 
-  /** Finds a token's key. The key set has only public keys, so the algorithms `none` and HMAC are refused. */
+  /** Finds the public key that verifies a token. Unsigned and HMAC-signed tokens match no key, and are refused. */
   readonly #keyFor: JWTVerifyGetKey = async (...token) => (await this.#currentKeys())(...token);
 
   async #currentKeys(): Promise<JWTVerifyGetKey> {

@@ -5,7 +5,7 @@ import { SharedPort } from './shared-port.ts';
 import type { PortTls } from './shared-port.ts';
 
 export interface ListenPortsOptions {
-  /** An address at which gRPC, HTTP and Kafka clients are served. Default: each has its own. */
+  /** One address that serves gRPC, HTTP and Kafka clients together. Default: each protocol has its own port. */
   readonly sharedAddress?: string | undefined;
   /** The TLS settings of each listen address. Default: no port has TLS. */
   readonly tls?: ReadonlyMap<string, PortTls>;

@@ -1,4 +1,4 @@
-/** The socket part of directory-lock.ts: the owner of the directory listens on a socket in it. */
+/** Locks a directory by listening on a Unix socket inside it. See directory-lock.ts. */
 import {
   closeSync,
   existsSync,
@@ -44,8 +44,9 @@ export function lockSocket(directory: string, held: () => Error): LockSocket {
 }
 
 /**
- * Socket paths are limited to 107 bytes. A path through our own descriptor of the directory is always short.
- * Without /proc, or without permission to read the directory, the plain path is used.
+ * Returns a short path to the lock socket, through `/proc/self/fd`, because Unix socket paths are
+ * limited to 107 bytes. It returns `path` itself outside Linux, or if the directory cannot be
+ * opened.
  */
 function shortened(directory: string, path: string): { readonly path: string; close(): void } {
   const plain = { path, close: () => undefined };

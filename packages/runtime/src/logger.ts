@@ -68,7 +68,7 @@ interface Sink {
   readonly flush: () => void;
 }
 
-/** Loggers share the sink of a file descriptor, because a sink and its exit listener stay until the process ends. */
+/** One log stream per file descriptor, shared by all loggers. Streams are never closed, so new ones would leak. */
 const JSON_SINKS = new Map<number, Sink>();
 
 /** Writes in the background, so that a slow terminal or pipe does not block the event loop. */
@@ -108,7 +108,7 @@ type PrettyModule = (options: Readonly<Record<string, unknown>>) => DestinationS
 
 class PinoLogger implements Logger {
   readonly #pino: Pino;
-  /** The lowest severity that is logged. The object is shared with the parent and the children. */
+  /** The lowest severity that is logged. A logger and its children share this object, so all see a level change. */
   readonly #least: { readonly severity: number };
   /**
    * The fields that `child()` calls have added to every line, newest first. pino's own child
@@ -151,7 +151,8 @@ const OWN_KEYS: ReadonlySet<string> = new Set(['level', 'time', 'event']);
 
 /** Merges sets of log fields. In a conflict, the earlier set keeps the key and the later gets `key_`. */
 function merged(layers: readonly LogFields[]): LogFields {
-  // Insert in reverse order, so that the loggers' bound fields are printed before the call's own.
+  // Insert in reverse order, so that fields from `child()` are printed before those of the log
+  // call.
   const line = new Map<string, unknown>();
   for (const layer of layers.toReversed())
     for (const [key, value] of Object.entries(layer))
@@ -161,7 +162,7 @@ function merged(layers: readonly LogFields[]): LogFields {
       if (value === undefined || Object.is(line.get(key), value)) continue;
       let free = `${key}_`;
       while (line.has(free)) free += '_';
-      // pino recognises errors by their key. This one has a new key, so serialize it here.
+      // pino serializes an Error under the key `error`, but not under a renamed key like `error_`.
       line.set(free, value instanceof Error ? stdSerializers.err(value) : value);
     }
   }

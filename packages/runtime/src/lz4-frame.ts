@@ -1,6 +1,6 @@
 /**
- * Reads the structure of an LZ4 frame as Kafka's Java client does, and its decompressed size from
- * its sequences (token, literals, match). See lz4 Frame Format 1.6.1 and Block Format.
+ * Parses, encodes and decodes LZ4 frames, compatibly with Kafka's Java client. It can compute a
+ * frame's decompressed size without decompressing it. See lz4 Frame Format 1.6.1 and Block Format.
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
@@ -121,7 +121,10 @@ export async function decodeLz4Frame({ frame, size }: Lz4Frame): Promise<Buffer>
   return plain;
 }
 
-/** Decodes a block into `plain` at `from`, and returns its end there. Matches may refer back as far as `floor`. */
+/**
+ * Decompresses an LZ4 block into `plain`, starting at the index `from`, and returns the index after
+ * the output. Back-references must not point below the index `floor`.
+ */
 function decodeBlock(
   block: Buffer,
   plain: Buffer,
@@ -147,7 +150,7 @@ function decodeBlock(
     at = end + 2;
     const stop = to + extended(token & 15) + MIN_MATCH;
     if (stop - to <= SHORT_COPY) while (to < stop) plain[to++] = plain[source++] ?? 0;
-    // A match may overlap the bytes that it produces, so copy only what exists, and repeat.
+    // The source of an LZ4 back-reference may overlap its output, so copy in non-overlapping steps.
     for (let length; to < stop; to += length) {
       length = Math.min(to - source, stop - to);
       plain.copyWithin(to, source, source + length);

@@ -1,8 +1,8 @@
 import type { Memory } from '@relevo/base/ports';
 
-/** Smaller arrays are cheaper to allocate than to manage. */
+/** The smallest buffer size that is pooled. Smaller buffers are cheaper to allocate anew. */
 const REUSED_BYTES_MIN = 32 * 1024;
-/** How much free memory is kept, and for how long if nobody needs it. */
+/** The most bytes of unused buffers that the pool keeps. It drops them all after being idle for `KEPT_FREE_MS`. */
 const FREE_BYTES_MAX = 32 * 1024 * 1024;
 const KEPT_FREE_MS = 5_000;
 
@@ -11,8 +11,8 @@ const isReused = (length: number): boolean =>
   length >= REUSED_BYTES_MIN && length <= FREE_BYTES_MAX / 2;
 
 /**
- * Allocates uninitialized memory as a plain Uint8Array, because a Buffer's `slice` would not copy.
- * A large array gets an ArrayBuffer of its own.
+ * Allocates uninitialized memory. The result is a plain Uint8Array and not a Buffer, so that its
+ * `slice` makes a copy. Only small arrays share their ArrayBuffer with others.
  */
 export function newBytes(length: number): Uint8Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(length);
@@ -20,9 +20,9 @@ export function newBytes(length: number): Uint8Array {
 }
 
 /**
- * A pool of large buffers. A busy broker needs hundreds of 1 MiB and more per second. Without a
- * pool, V8 soon allocates them all in the old generation, and runs a full garbage collection after
- * every 64 MiB. That can take more time than all other work together.
+ * A pool of large buffers. Each second, a busy broker needs hundreds of buffers of 1 MiB or more.
+ * Without a pool, V8 would run a full garbage collection after every 64 MiB of them, which can take
+ * more time than all other work together.
  */
 export class NodeMemory implements Memory {
   /** The free blocks, with the most recently returned one last. */

@@ -7,7 +7,7 @@ import { StoreAgent } from './stores/store-agent.ts';
 
 const VALID_SECONDS = 900;
 
-/** All logins share this machine's credentials, so that a role is not assumed for each connection. */
+/** This machine's AWS credentials. They are cached, so that the IAM role is not assumed anew for each connection. */
 let own: ReturnType<typeof ownCredentials> | undefined;
 
 export const signForMsk: SourceLogins['signForMsk'] = async ({ host, region, wallMs, keys }) => {

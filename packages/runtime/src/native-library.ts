@@ -32,6 +32,6 @@ const HAS_OUR_API: Record<keyof NativeLibraries, (library: object) => boolean> =
   '@mongodb-js/zstd': (library) => 'decompress' in library,
   '@node-rs/crc32': (library) => 'crc32c' in library,
   'lz4-napi': (library) => 'decompressFrameSync' in library,
-  // Reject snappy before version 7, whose API takes callbacks. Only it has `isValidCompressed`.
+  // Reject the callback-based snappy versions before 7, which alone export `isValidCompressed`.
   snappy: (library) => !('isValidCompressed' in library),
 };

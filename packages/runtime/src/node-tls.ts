@@ -47,7 +47,7 @@ export class NodeTls {
     return this.#files.refusal;
   }
 
-  /** Returns when the certificate and its CA expire. Other CAs are ignored, since a bundle may keep old ones. */
+  /** Returns the expiry times of the node's certificate and of the CA that issued it, but not of other trusted CAs. */
   expiry(): CertificateExpiry[] {
     const { chain, authorities } = this.#files.material;
     const issuers = authorities.filter(({ publicKey }) => chain.at(-1)?.verify(publicKey));

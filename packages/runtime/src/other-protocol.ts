@@ -20,7 +20,8 @@ export async function otherProtocolAt(
 ): Promise<'Kafka' | 'HTTP' | undefined> {
   const ask = (question: Buffer | string): Promise<Buffer> => firstAnswer(address, question, tls);
   const first = await ask(HTTP2_QUESTION);
-  // A Kafka port sends nothing back, and an HTTP port a status line. Anything else is neither.
+  // A Kafka server does not answer the HTTP/2 preface, and an HTTP/1 server sends a status line.
+  // Any other reply rules out both.
   if (first.length > 0 && !String(first).startsWith('HTTP/')) return undefined;
   const readiness = `GET /readyz HTTP/1.1\r\nhost: ${address}\r\n\r\n`;
   const isKafka = isKafkaAnswer(await ask(KAFKA_QUESTION));

@@ -1,4 +1,4 @@
-/** Creates the Node.js implementations of all ports. */
+/** Creates the Node.js implementations of the I/O interfaces (`Ports`): clock, disk, network and so on. */
 import type { Logger, Ports } from '@relevo/base/ports';
 import { ConnectionLimiter } from './client-limits.ts';
 import type { ClientLimits } from './client-limits.ts';
@@ -22,7 +22,7 @@ export interface PortsOptions {
   readonly describe?: DescribeOptions | undefined;
   /** Limits for clients. They are read at each use, so they may change. Default: `CLIENT_LIMITS`. */
   readonly clientLimits?: ClientLimits;
-  /** Default: plaintext, and a port for each listener. */
+  /** The TLS and listener options. Default: no TLS, and a separate TCP port for each listener. */
   readonly network?: NetworkOptions;
 }
 
@@ -33,7 +33,7 @@ export interface ProcessPorts extends Ports, Network {
   readonly transport: Network['transport'];
 }
 
-/** Creates the Node.js implementations of all ports. Throws if the TLS files cannot be used. */
+/** Creates the Node.js implementations of all I/O interfaces. Throws if the TLS files cannot be used. */
 export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();

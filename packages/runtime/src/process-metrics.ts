@@ -1,6 +1,6 @@
 /**
- * Metrics of the process: prom-client's default set without its event-loop histogram, whose timer would wake
- * an idle process a hundred times a second. They are only read when requested.
+ * CPU, memory and other process metrics, computed at each scrape. They replace prom-client's
+ * default metrics, whose event-loop histogram would wake an idle process 100 times per second.
  */
 import { readdirSync } from 'node:fs';
 import { totalmem } from 'node:os';
@@ -81,7 +81,7 @@ export function processMetrics(): readonly ProcessMetric[] {
 }
 
 function utilizationReader(): () => number {
-  // Start from zero, so that the first reading covers the time since the process began.
+  // Each reading covers the time since the previous one; the first, since the process started.
   let before = { idle: 0, active: 0, utilization: 0 };
   return () => {
     const now = performance.eventLoopUtilization();

@@ -1,4 +1,4 @@
-/** First messages whose answers show which protocol a port serves. */
+/** Probe messages for HTTP/2 and Kafka. A server's replies to them show which protocol it speaks. */
 
 const HTTP2_PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 const EMPTY_SETTINGS = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);

@@ -11,7 +11,7 @@
 export interface ToldAddresses {
   /** host:port of the client. */
   readonly peer: string;
-  /** host:port that the client has reached. */
+  /** The host:port of the load balancer to which the client has connected. */
   readonly local: string;
 }
 
@@ -30,7 +30,7 @@ const LINE = /^PROXY (?:TCP4|TCP6) (\S+) (\S+) (\d{1,5}) (\d{1,5})$/;
 
 const SIGNATURE = Uint8Array.of(13, 10, 13, 10, 0, 13, 10, 0x51, 0x55, 0x49, 0x54, 10);
 const FIXED_BYTES = 16;
-/** The largest header of version 2. Load balancers add facts about TLS, for example. */
+/** The size limit for a version 2 PROXY header. It leaves room for optional fields, such as TLS details. */
 const HEADER_BYTES_MAX = 4096;
 const LOCAL = 0x20;
 const PROXY = 0x21;
@@ -94,6 +94,6 @@ function readBinary(bytes: Uint8Array): ProxyHeader | undefined {
 export const addressText = (host: string, port: number | string | undefined): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
-/** An IP address without brackets. A listener for IPv4 and IPv6 sees IPv4 callers as ::ffff:127.0.0.1. */
+/** Normalizes an IP address: strips brackets, and turns the IPv4-mapped `::ffff:127.0.0.1` into `127.0.0.1`. */
 export const hostOf = (host = 'unknown'): string =>
   host.replaceAll(/^\[?(::ffff:(?=\d+\.))?|]$/g, '');

@@ -1,20 +1,23 @@
 /**
- * Limits how many large gRPC messages are received at once, so that memory does not grow with the
- * callers. A message holds its share until the handler takes it, and flow control holds back the
- * others. While any are waiting, a call that sends too slowly is cancelled.
+ * Limits the total memory of the large gRPC requests that are being received. Each request reserves
+ * its size until it is passed to its handler. Requests that do not fit are paused by HTTP/2 flow
+ * control. While any are paused, calls that upload too slowly are cancelled.
  */
 
 /** The total size of the large messages that may be received at the same time. */
 const ARRIVING_BYTES_MAX = 80 * 1024 * 1024;
-/** While other messages wait, a caller must send `PROGRESS_BYTES_MIN` within this time. */
+/** While requests wait for memory, an upload is cancelled unless it advances `PROGRESS_BYTES_MIN` in this time. */
 const RATE_WINDOW_MS = 2_000;
 const PROGRESS_BYTES_MIN = 256 * 1024;
-/** A call fails if it holds up others for this many checks, because its handler has not taken its message. */
+/**
+ * A received request occupies memory until its handler reads it. If other requests wait for that
+ * memory during more than this many periodic checks, the call is cancelled.
+ */
 const IDLE_REVIEWS_MAX = 15;
 
 export interface LargeMessage {
   readonly bytes: number;
-  /** How much has not arrived yet. */
+  /** Returns how many bytes of the message have not arrived yet. */
   missingBytes(): number;
   onTurn(): void;
   onTooSlow(): void;

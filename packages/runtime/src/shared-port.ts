@@ -1,5 +1,5 @@
 /**
- * One port for several protocols. Their clients speak first, and the first bytes tell which one it is:
+ * Serves several protocols on one TCP port. The first bytes that a client sends show its protocol:
  *
  *     PRI * HTTP/2.0…      HTTP/2, so gRPC
  *     GET, POST, PUT …     HTTP/1
@@ -45,7 +45,7 @@ export interface SharedPortOptions {
 
 /** The first byte of a TLS handshake. */
 const TLS_HANDSHAKE = 0x16;
-/** TLS's alert "unexpected message". Kafka's clients recognise it, and tell their user. */
+/** The TLS alert "unexpected message", sent to plaintext clients on a TLS port. Kafka clients recognize it. */
 const TLS_ALERT = Uint8Array.of(0x15, 3, 3, 0, 2, 2, 10);
 
 /** A connection is closed if its protocol is still unknown after this time. */
@@ -113,8 +113,9 @@ export class SharedPort {
     const isTls =
       this.#options.tls !== undefined && (await peek(plain, ([first]) => first)) === TLS_HANDSHAKE;
     if (isTls) {
-      // Suspend the timeout and the connection limit while the handshake is queued. Otherwise a
-      // long queue would make them close each connection just as its handshake begins.
+      // While the TLS handshake waits for event-loop time, exempt the connection from the timeout
+      // and count limit for new connections. Otherwise, under load, connections would be closed
+      // before their handshakes could finish.
       decided();
       await this.#handshakeTurn(plain, host);
       if (plain.destroyed) return;
@@ -129,7 +130,10 @@ export class SharedPort {
     else take(socket, told, { host, tls });
   }
 
-  /** Subjects a connection of unknown protocol to a timeout and a count limit. The returned function lifts both. */
+  /**
+   * Closes a new connection if detecting its protocol takes too long, or if too many newer ones are
+   * waiting for detection. The returned function cancels both checks.
+   */
   #limit(socket: Socket): () => void {
     addWithinLimit(this.#undecided, socket);
     const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_MS);

@@ -157,7 +157,7 @@ const secureSocket = (host: string, port: number, tls: SocketTls): NetSocket =>
     port,
     rejectUnauthorized: true,
     ...(isIP(host) === 0 && { servername: host }),
-    // As in Java, an intermediate CA may be the trust anchor.
+    // As Java does, accept an intermediate CA in `ca` without requiring its root certificate.
     ...(tls.ca !== '' && { ca: tls.ca, allowPartialTrustChain: true }),
     ...(tls.key !== '' && { cert: tls.certificate, key: tls.key }),
     ...(tls.skipsHostCheck && { checkServerIdentity: () => undefined }),
@@ -284,7 +284,7 @@ class Connection implements Socket {
       if (onSent !== undefined) process.nextTick(onSent);
       return true;
     }
-    // One system call for all parts.
+    // Cork the socket, so that all parts are written in one system call.
     if (socket.writableCorked === 0) socket.cork();
     for (const [at, part] of parts.entries()) {
       if (at === last && onSent !== undefined) socket.write(part, () => onSent());

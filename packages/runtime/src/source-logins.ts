@@ -1,4 +1,4 @@
-/** The credentials for mirrors' sources. Amazon's libraries are loaded at the first login that needs them. */
+/** Gets OAuth tokens and AWS signatures for logging in to a mirror's source cluster. AWS libraries load lazily. */
 import type { SourceLogins } from '@relevo/domain/source-logins';
 import { requestWithRetries } from './registry-get.ts';
 

@@ -20,7 +20,10 @@ const STEP_BYTES = 2 ** 23;
 const PAUSE_MS = 10;
 /** The most files that wait to be freed gradually, each with a descriptor. Further ones are freed at once. */
 const WAITING_MAX = 64;
-/** How many files of one deletion may have their space freed gradually. The rest are freed synchronously. */
+/**
+ * Large files are held open while they are deleted, so that their space can be freed gradually
+ * afterwards. One deletion opens at most this many. The space of further files is freed at once.
+ */
 const OPENED_MAX = 256;
 
 const truncateOffLoop = promisify(ftruncate);
@@ -42,7 +45,7 @@ export class SpaceFreer {
   /** Runs `remove`, which unlinks `paths` below `directory`, and then frees their space gradually. */
   around(paths: readonly string[], directory: string, remove: () => void): void {
     const open: number[] = [];
-    // Open no files on Windows, where an open file cannot be replaced.
+    // Skip gradual freeing on Windows: it holds the file open, which would prevent replacing it.
     for (const path of process.platform === 'win32' ? [] : paths) {
       if (open.length === OPENED_MAX) break;
       open.push(...openIfLarge(path));
@@ -89,5 +92,5 @@ function openIfLarge(path: string): number[] {
   }
 }
 
-/** The file holds nothing that is needed, so an error does not matter. */
+/** Closes a deleted file asynchronously, and ignores errors. */
 const closeOffLoop = (fd: number): void => close(fd, () => undefined);

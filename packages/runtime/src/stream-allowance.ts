@@ -1,12 +1,12 @@
 /**
- * Limits how long a stream delivers messages in one event-loop turn. A peer may send thousands of messages at
- * once, and handling each takes a fraction of a millisecond. Delivered in one turn, they would delay timers
- * and other streams, including heartbeats, for seconds.
+ * Limits the time that gRPC streams spend on delivering messages in one event-loop turn. Otherwise
+ * a burst of thousands of messages could delay timers and heartbeats for seconds.
  *
- * All streams share the time of a turn. A stream that has used little of it may still go on, so the few cheap
- * messages of the controller quorum and of broker sessions never wait behind those of replication.
+ * All streams together get `TURN_MS` per turn. Even when that is used up, each stream still gets
+ * `GUARANTEED_MS`, so Raft messages and broker heartbeats never wait behind replication traffic.
  *
- * This is for the streams between nodes, and for those of the SDK. A broker serves its clients within the `ThreadBudget`.
+ * This applies to streams between nodes, and to streams in the client SDK. The time that a broker
+ * spends on its clients is limited by `ThreadBudget` instead.
  */
 
 const TURN_MS = 10;
@@ -45,7 +45,7 @@ export class Allowance {
   }
 }
 
-/** Returns the number of the current event-loop turn. Turns are counted only while this is being called. */
+/** Returns a number that identifies the current event-loop turn, and schedules its increment for the next turn. */
 function currentTurn(): number {
   if (!isTurning) {
     isTurning = true;

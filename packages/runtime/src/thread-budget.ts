@@ -8,7 +8,7 @@ const RESOLVED = Promise.resolve();
 export const createThreadBudget = (timers: Timers = new NodeTimers()): ThreadBudget =>
   new ThreadBudget({ clock: new SystemClock(), timers, afterPromises });
 
-/** Calls `run` after all pending promise callbacks, and after the `process.nextTick` callbacks that they queue. */
+/** Calls `run` once all pending promise callbacks have run, and also any `process.nextTick` callbacks they add. */
 function afterPromises(run: () => void): void {
   void RESOLVED.then(() => process.nextTick(() => process.nextTick(run)));
 }

@@ -5,14 +5,14 @@ import type { SecureContextOptions } from 'node:tls';
 const VERSIONS = ['TLSv1.2', 'TLSv1.3'] as const;
 type TlsVersion = (typeof VERSIONS)[number];
 
-/** An empty list stands for the defaults of Node.js. */
+/** The enabled TLS versions and cipher suites. An empty list selects the defaults of Node.js. */
 export interface TlsAlgorithms {
   readonly protocols: readonly TlsVersion[];
   /** The cipher suites, by their IANA names (as in Java) or their OpenSSL names. */
   readonly cipherSuites: readonly string[];
 }
 
-/** A pseudo cipher suite that Java configurations list. It is ignored, because OpenSSL sends it by itself. */
+/** Not a real cipher suite, but common in Java configurations. Relevo ignores it in `ssl.cipher.suites`. */
 const RENEGOTIATION_SIGNAL = 'TLS_EMPTY_RENEGOTIATION_INFO_SCSV';
 
 /** Builds Node's TLS options. TLS versions with no usable cipher suite are disabled; throws if none is left. */
@@ -38,7 +38,7 @@ export function algorithmOptions(
   };
 }
 
-/** Whether a suite works with a TLS version and key. OpenSSL's `TLS_` suites are for 1.3 and fit any key. */
+/** Whether a cipher suite works with this TLS version and key type. Suites named `TLS_…` are for TLS 1.3 only. */
 const fits = (suite: string, version: TlsVersion, keyType: string): boolean =>
   suite.startsWith('TLS_')
     ? version === 'TLSv1.3'
@@ -59,7 +59,7 @@ function openSslName(given: string): string {
   );
 }
 
-/** OpenSSL skips an unknown name in a list, so each one is tried alone. */
+/** Whether OpenSSL knows this cipher suite. It is tested alone, because unknown names in a list cause no error. */
 function isSupported(name: string): boolean {
   // Reject patterns such as `HIGH`, and suites that lack encryption or certificates.
   if (!/^\w+[-_][\w-]+$/.test(name) || /NULL|PSK|SRP|^A(EC)?DH/.test(name)) return false;

@@ -62,7 +62,7 @@ export const pemText = (bytes: Uint8Array): string =>
     .replaceAll(/\s*[\r\n]\s*/g, '\n')
     // Start each PEM block on a new line. Concatenated files may have no line break between them.
     .replaceAll(/\uFEFF?-----BEGIN /g, '\n-----BEGIN ')
-    // In OpenSSL's traditional format, an empty line ends the headers of an encrypted key.
+    // Restore the blank line that OpenSSL requires after the headers of an encrypted key.
     .replace(/^DEK-Info:.*\n/m, '$&\n');
 
 export function certificatesIn(text: string, file: string): X509Certificate[] {
@@ -96,7 +96,7 @@ function keyIn(key: string, passphrase: string, file: string): ReturnType<typeof
 export const startOf = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
 export const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
 
-/** Formats a subject by RFC 2253, like Kafka. Node.js escapes its parts alike, but lists them backwards. */
+/** Formats a certificate's subject per RFC 2253, as Kafka does. Node.js lists the parts in the opposite order. */
 export const subjectOf = ({ subject = '' }: Partial<X509Certificate>): string =>
   subject.split('\n').toReversed().join(',').replaceAll(' + ', '+');
 

@@ -21,8 +21,8 @@ export async function problemsOf(
   const problems = new Map<string, string>();
   const add = (check: string, problem: string): void =>
     void problems.set(check, `the certificate in ${files.certificate} ${problem}`);
-  // The test handshake reports only its first error. If it fails, check each likely cause too, so
-  // that a problem that the old certificate already had does not hide a new one.
+  // Test the certificate in a handshake. That reports only one error, so on failure check each
+  // likely cause separately. Otherwise a known problem could hide a newly introduced one.
   const error = await handshakeError(material);
   if (error !== undefined) {
     for (const link of chain) {
@@ -43,8 +43,8 @@ export async function problemsOf(
   if (error !== undefined) add('handshake', `fails in a handshake: ${error}`);
   const missing = hosts.filter((host) => !isFor(leaf, host));
   for (const host of missing) add(`host ${host}`, `does not name the host ${host}`);
-  // Clients may use host names that are not configured, such as a load balancer's. So the new
-  // certificate must have a configured host, or one from the certificate now in use.
+  // Refuse a certificate that covers neither an advertised host nor a host of the current
+  // certificate. The latter is enough, because clients may connect by a load balancer's name.
   if (missing.length === hosts.length && !keepsAHost(leaf, working.leaf))
     add('hosts', `names none of the hosts ${hostsOf(working.leaf).join(', ')}`);
   if (nodeSubjects.length === 0) return problems;
@@ -55,7 +55,7 @@ export async function problemsOf(
   return problems;
 }
 
-/** The node connects to itself in memory, so that OpenSSL applies the rules that it applies for peers. */
+/** Tests the certificate with an in-memory TLS handshake of this node with itself. Returns the error, if any. */
 async function handshakeError({ context }: TlsMaterial): Promise<string | undefined> {
   const [near, far] = duplexPair();
   const client = connect({
@@ -89,7 +89,7 @@ const omittedIssuer = (
       !chain.some((link) => link.subject === subject),
   );
 
-/** Despite its name, `keyUsage` has the extended usages. Without any, all are allowed. */
+/** Whether a certificate allows an extended key usage (Node.js calls them `keyUsage`). Listing none allows all. */
 const allows = ({ keyUsage }: Partial<X509Certificate>, usage: string): boolean =>
   keyUsage?.includes(usage) ?? true;
 
@@ -99,7 +99,7 @@ const isFor = (leaf: X509Certificate, host: string): boolean =>
 const hostsOf = ({ subjectAltName = '' }: X509Certificate): string[] =>
   subjectAltName.match(/(?<=DNS:|IP Address:)[^,]+/g) ?? [];
 
-/** Whether two certificates share a host. Both directions are compared, because either may have wildcards. */
+/** Whether a new certificate shares a host name with the old one, allowing for wildcards in either. */
 const keepsAHost = (leaf: X509Certificate, before: X509Certificate): boolean =>
   hostsOf(before).length === 0 ||
   hostsOf(before).some((host) => isFor(leaf, host)) ||

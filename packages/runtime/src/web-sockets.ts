@@ -1,4 +1,4 @@
-/** WebSocket connections (RFC 6455) as `Socket`s. Their binary messages are one stream of bytes. */
+/** Presents WebSocket connections (RFC 6455) as `Socket`s, by treating their binary messages as one byte stream. */
 import { createServer } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import type { Socket as NetSocket } from 'node:net';
@@ -113,8 +113,8 @@ function serve(
 function watchProgress(webSocket: WebSocket, socket: NetSocket, onProgress: () => void): void {
   let pendingBytes = 0;
   for (const event of ['message', 'ping', 'pong']) webSocket.on(event, () => (pendingBytes = 0));
-  // Add each chunk's size before `ws` parses it. A completed frame resets the count, so the second
-  // listener sees only the bytes of an unfinished message.
+  // This listener runs before `ws` parses a chunk, and the next one after. In between, a completed
+  // message resets `pendingBytes`. So a count that remains means that a message is incomplete.
   socket.prependListener('data', ({ length }: Buffer) => (pendingBytes += length));
   socket.on('data', () => {
     if (pendingBytes > CONTROL_FRAME_BYTES_MAX) onProgress();

@@ -5,7 +5,7 @@
  */
 import { malformed } from '@relevo/record/compression';
 
-/** A decoding table of zstd's entropy coder (FSE). The next state is `base` plus the next `bits` input bits. */
+/** A decoding table of FSE, zstd's entropy coder. Each state gives a symbol, and how to compute the next state. */
 interface Table {
   readonly log: number;
   readonly states: readonly { symbol: number; bits: number; base: number }[];
@@ -13,7 +13,7 @@ interface Table {
 
 const times = (count: number, value: number): number[] => Array<number>(count).fill(value);
 const LONG_BITS = [7, 8, 9, 10, 11, 12, 13, 14, 15, 16];
-/** The extra bits of each length code. */
+/** For each literals length code, how many extra bits must be read to get the length (RFC 8878). */
 const LITERALS_BITS = [...times(16, 0), 1, 1, 1, 1, 2, 2, 3, 3, 4, 6, ...LONG_BITS];
 const MATCH_BITS = [...times(32, 0), 1, 1, 1, 1, 2, 2, 3, 3, 4, 4, 5, ...LONG_BITS];
 const MATCH_BASES = MATCH_BITS.map((_, code) =>
@@ -128,7 +128,7 @@ export class ZstdBlocks {
   }
 }
 
-/** Up to 24 bits, little-endian. Bits outside the block are 0. */
+/** Reads `count` bits (at most 24) from the bit position `at`, little-endian. Bits outside `bytes` read as 0. */
 function bitsAt(bytes: Uint8Array, at: number, count: number): number {
   const first = at >> 3;
   const low = (bytes[first] ?? 0) | ((bytes[first + 1] ?? 0) << 8);

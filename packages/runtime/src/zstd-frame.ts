@@ -22,10 +22,13 @@ const COMPRESSED_BLOCK = 2;
 /** Computing the decompressed size yields to the event loop after about this many bytes. */
 const TURN_BYTES = 512 * 1024;
 const BLOCK_BYTES_MIN = 1024;
-/** Older SDKs estimate the output from the maximum size of each zstd block, and refuse estimates above this. */
+/**
+ * Older Relevo clients assume that each zstd block decompresses to the maximum block size. They
+ * refuse a batch if the sum exceeds this limit, even if its real size is much smaller.
+ */
 const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 
-/** Rejects with a BatchError if the data is malformed. */
+/** Whether zstd data decompresses to at most `maxBytes`. Rejects with a BatchError if it is malformed. */
 export async function zstdFits(
   bytes: Uint8Array,
   maxBytes: number,
@@ -45,9 +48,11 @@ export async function zstdForWasm(
   bytes: Uint8Array,
   maxBytes: number,
 ): Promise<{ frames: Buffer; roomBytes: number }> {
-  // The decoder would size its buffer for the first frame alone. Prepend one that states no size.
+  // The WebAssembly decoder sizes its output buffer from the first frame's header, which is too
+  // small for several frames. Prepend an empty frame without a size, so that it uses our size.
   const frames = Buffer.concat([EMPTY_FRAME_WITHOUT_SIZE, bytes]);
-  // The decoder refuses a 2 GiB window. Lower it to 128 MiB, which is enough for any batch.
+  // If a frame header declares a 2 GiB window, which the WebAssembly decoder refuses, rewrite it to
+  // 128 MiB. That is enough for any batch.
   const onWindow = (at: number): void => {
     if (frames.readUInt8(at) >> 3 === WINDOW_EXPONENT_2_GIB) frames[at] = WINDOW_CODE_MAX;
   };
@@ -60,7 +65,7 @@ interface BoundOptions {
   readonly onWindow?: (at: number) => void;
 }
 
-/** The most that the frames can decompress to, or Infinity if that is above `maxBytes`. */
+/** Returns an upper bound for the decompressed size of zstd data, or Infinity if that exceeds `maxBytes`. */
 async function sizeBound(
   bytes: Uint8Array,
   maxBytes: number,

@@ -1,19 +1,20 @@
 /**
- * Finds the address and the login of a storage account. Settings come first, then the connection
- * string, then Azure's other variables. A login that fails is never replaced by another one.
+ * Finds the endpoint and credentials of an Azure storage account. Broker settings take precedence
+ * over the connection string, and that over other AZURE_* variables. Only the first credentials
+ * found are used, even if Azure rejects them.
  */
 import { StoreError } from '@relevo/base/object-store';
 
 export interface AccountOptions {
   /** The name of the storage account. If empty, it comes from the environment variables. */
   readonly account: string;
-  /** The URL of the Blob service. Empty: that of the connection string, or of the public cloud. */
+  /** The URL of the Blob service. If empty, it comes from the connection string, or defaults to public Azure. */
   readonly endpoint: string;
   readonly credentials: 'environment' | 'managed-identity';
   readonly variables: NodeJS.ProcessEnv;
 }
 
-/** A login at Entra ID. Microsoft's library reads its details from the process's environment. */
+/** The ways to authenticate with Microsoft Entra ID. The Azure SDK reads the details from environment variables. */
 export type Identity = 'workload identity' | 'service principal' | 'managed identity';
 
 export type Login =

@@ -1,6 +1,6 @@
 /**
- * Sets up Microsoft's client. It builds and signs the requests, and parses the answers. StoreHttp
- * carries them, so timeouts, slow-downs and proxies work as they do for S3.
+ * Sets up the Azure SDK's blob client. The SDK builds and signs requests, but they are sent through
+ * our `StoreHttp`, so that timeouts, retries and proxies work as they do for S3.
  */
 import { Readable } from 'node:stream';
 import type { TokenCredential } from '@azure/identity';
@@ -25,7 +25,8 @@ export async function openContainer(
   const options = {
     httpClient: transport(account, http),
     retryOptions: { maxTries: 1 },
-    // This proxy is never used. It keeps the library from failing on an HTTPS_PROXY without a scheme.
+    // A dummy proxy that is never contacted. Without it, the Azure SDK would parse HTTPS_PROXY
+    // itself, and fail if that has no scheme.
     proxyOptions: { host: 'http://127.0.0.1', port: 0 },
   };
   if (login.kind === 'entra') return new Client(url, tokensOf(login.identity, http), options);

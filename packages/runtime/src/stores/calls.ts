@@ -1,4 +1,4 @@
-/** What the calls of all stores have in common: valid keys, a deadline, and one type of error. */
+/** Wraps the operations of all object stores: validates the key, sets a timeout, and throws only StoreErrors. */
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange } from '@relevo/base/object-store';

@@ -18,7 +18,7 @@ import { acquireThread, releaseThread } from './store-threads.ts';
 const TIMEOUT_MS = 60_000;
 /** A temporary file of this age belongs to a process that has died. */
 const STALE_MS = 3_600_000;
-/** How often to try to move a new object into its folder. A concurrent deletion may remove an empty folder. */
+/** The most attempts to move a new object into its folder, which a concurrent deletion may have just removed. */
 const RENAME_ATTEMPTS_MAX = 10;
 const PAGE_KEYS_MAX = 256;
 const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
@@ -52,7 +52,7 @@ export class DirectoryStore implements ObjectStore {
         await rm(path, { force: true });
         throw error;
       }
-      // Another write may have created one of the folders, and not synced it yet.
+      // Sync all parent folders: a concurrent write may have created one without syncing it yet.
       for (const folder of [...this.#foldersOf(key), this.location]) await syncFolder(folder);
     });
   }
@@ -94,8 +94,8 @@ export class DirectoryStore implements ObjectStore {
         try {
           await rmdir(folder).catch(unlessMissing);
         } catch {
-          // The folder is not empty, so stop here. Sync the deletion, or a power cut could bring
-          // back a deleted restore point whose records are gone.
+          // The folder is not empty, so keep it and its parents. Sync it, or a power cut could undo
+          // this deletion and bring back a backup whose data objects were deleted afterwards.
           return syncFolder(folder);
         }
       }
@@ -103,7 +103,7 @@ export class DirectoryStore implements ObjectStore {
     });
   }
 
-  /** Looks up sizes one by one, because a store call may use only one pool thread. Skips deleted objects. */
+  /** Gets the objects' sizes, skipping deleted ones. It works sequentially, to occupy only one libuv thread. */
   async #withSizes(keys: readonly string[]): Promise<StoredObject[]> {
     const objects: StoredObject[] = [];
     for (const key of keys) {

@@ -22,7 +22,7 @@ export function createSigner(region: string, httpsAgent: Agent): Signer {
   });
 }
 
-/** Finds and keeps this machine's credentials, and renews those of a role before they expire. */
+/** Returns a provider of this machine's AWS credentials. It caches them, and renews temporary ones in time. */
 export function ownCredentials(region: string, httpsAgent: Agent): SignatureV4Init['credentials'] {
   const requestHandler = {
     httpsAgent,

@@ -100,7 +100,8 @@ export class S3Store implements ObjectStore {
       if (!isRetry && response.headers['server'] === 'MinIO' && codeOf(response) === 'AccessDenied')
         throw new StoreError('UNAVAILABLE', 'the write was denied');
       if (!isRetry || isTransient(this.#errorOf('write', response))) return undefined;
-      // A bucket with object lock refuses a retry if the first attempt succeeded. Check for that.
+      // The retry was refused. With object lock, that happens if an earlier attempt did store the
+      // object. So count the write as successful if the stored content matches.
       const stored = await this.get(key).catch(rethrowTransient);
       return stored && (await md5([stored])) === digest ? true : undefined;
     });
@@ -113,7 +114,8 @@ export class S3Store implements ObjectStore {
     return this.#call('read', key, { headers: headers ?? {} }, async (response) => {
       const { status, body } = response;
       if (isMissing(response)) throw notFound();
-      // Older Ceph denies access to a missing key if the right to list is limited to a prefix.
+      // Older Ceph answers 403 instead of 404 for a missing key, if the user may list only a prefix
+      // of the bucket. Use a listing to find out whether the key exists.
       if (status === 403 && codeOf(response) === 'AccessDenied' && (await this.#isUnlisted(key)))
         throw notFound();
       if (range === undefined) return status === 200 ? body : undefined;
@@ -138,7 +140,7 @@ export class S3Store implements ObjectStore {
   }
 
   async delete(key: string): Promise<void> {
-    // Amazon answers 204 for a missing key, and Google 404.
+    // Deleting a missing key counts as success. Amazon answers it with 204, but Google with 404.
     await this.#call('delete', key, {}, async (response) =>
       response.status < 300 || isMissing(response) ? true : undefined,
     );

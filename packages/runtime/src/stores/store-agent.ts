@@ -19,7 +19,7 @@ const TUNNEL_TIMEOUT_MS = 5000;
 const LOOPBACK = 'localhost,127.0.0.0/8,::1';
 
 export class StoreAgent extends https.Agent {
-  /** Maps environment variables, such as HTTPS_PROXY, to why they did not work. Connection errors quote this. */
+  /** Why an environment variable such as HTTPS_PROXY could not be used, by its name. Added to connection errors. */
   readonly problems: Map<string, string> = new Map();
 
   constructor(options: https.AgentOptions) {

@@ -1,4 +1,4 @@
-/** What stores behind HTTP have in common: connections, timeouts, retries and slow-downs. */
+/** The HTTP client of the S3 and Azure object stores: connection pools, timeouts and retries. */
 import { createHash } from 'node:crypto';
 import http from 'node:http';
 import { setImmediate, setTimeout } from 'node:timers/promises';
@@ -18,13 +18,13 @@ const SLOW_DOWN_MS_MAX = 15_000;
 const SLOW_DOWN_RETRY: RetryPolicy = { initialMs: 100, maxMs: 3000 };
 const RETRY_AFTER_MS_MAX = 5000;
 const CONNECTIONS_MAX = 64;
-/** Hashing this much holds the event loop for about a millisecond. */
+/** Computing an MD5 yields to the event loop after this many bytes, which take about a millisecond. */
 const HASHED_BYTES_PER_TURN = 512 * 1024;
 
 export interface StoreHttpOptions {
-  /** For advice in errors: the setting that has the server's URL. */
+  /** The name of the setting with the store's URL, such as `archive.s3.endpoint`. Error messages mention it. */
   readonly endpointSetting: string;
-  /** For advice in errors: the environment variable that adds certificate authorities. */
+  /** The environment variable that adds trusted CAs, such as AWS_CA_BUNDLE. Error messages mention it. */
   readonly authorityVariable: string;
   /** An attempt fails if no byte moves for this long. */
   readonly idleTimeoutMs?: number;
@@ -46,7 +46,7 @@ export interface Response {
 }
 
 export class StoreHttp {
-  /** The pool of HTTPS connections. Requests for cloud credentials use it too. */
+  /** The pool of HTTPS connections. The AWS and Azure SDKs also use it to fetch credentials. */
   readonly tlsAgent: StoreAgent;
   readonly #plainAgent: http.Agent;
   readonly #options: StoreHttpOptions & { readonly idleTimeoutMs: number };
@@ -68,7 +68,7 @@ export class StoreHttp {
     });
   }
 
-  /** Repeats a request after a slow-down, and if `send` or `resultOf` fails with UNAVAILABLE. */
+  /** Sends a request, and retries it after HTTP 429 or 503, or if a callback throws a StoreError UNAVAILABLE. */
   async withRetries<Result>(
     signal: AbortSignal,
     send: () => Promise<Response>,
@@ -134,8 +134,9 @@ export class StoreHttp {
   }
 
   /**
-   * Returns when the current streak of 503 or 429 responses began, or Infinity if there is none.
-   * All calls share the streak, so that new calls fail fast once the store has been down for long.
+   * Returns since when the store has answered only with 503 or 429, or Infinity if this response is
+   * neither. It is tracked across requests, so that during a long outage new requests give up
+   * quickly.
    */
   #trackSlowDown(response: Response): number {
     const [nowMs, known] = [performance.now(), this.#slowDown];

@@ -5,8 +5,8 @@
 import { StoreError } from '@relevo/base/object-store';
 
 /**
- * Relevo's launcher changes UV_THREADPOOL_SIZE, which has no effect once libuv's pool has started.
- * If that may be the case, it saves the previous value on `process` under this key.
+ * The key on `process` under which Relevo's launcher saves the original UV_THREADPOOL_SIZE, if its
+ * own change to that variable may have come too late to affect libuv's thread pool.
  */
 const EARLIER_SIZE = Symbol.for('relevo.earlierThreadPoolSize');
 const POOL_SIZE_DEFAULT = 4;
@@ -39,7 +39,7 @@ export function releaseThread(): void {
   waiting.values().next().value?.();
 }
 
-/** The pool has at least this many threads. libuv takes 0, and text that is no number, for 1. */
+/** Returns a lower bound for the size of libuv's thread pool. Like libuv, it treats 0 or a non-number as 1. */
 function poolSize(): number {
   const earlier: unknown = Reflect.get(process, EARLIER_SIZE);
   const text = typeof earlier === 'string' ? earlier : process.env['UV_THREADPOOL_SIZE'];
