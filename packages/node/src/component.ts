@@ -14,10 +14,7 @@ export interface Component {
   readonly name: string;
   /** Returns the RPC handlers that the component adds to the node's gRPC listeners. */
   readonly routes?: () => readonly Route[];
-  /**
-   * Creates the handler for the paths of `listener.http` other than metrics and health. `files` has
-   * the web console's static files, by path.
-   */
+  /** Creates the handler for all HTTP paths but metrics and health checks. `files` has the web console's assets. */
   readonly http?: (files: ReadonlyMap<string, Uint8Array>) => Promise<HttpHandler>;
   /**
    * Starts the component, and rejects if the node cannot run. Components start one after another,

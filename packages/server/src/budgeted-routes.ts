@@ -11,9 +11,8 @@ import type { MemoryPool } from '@relevo/services/core/memory-pool';
 import { BYTE_QUOTAS } from './grpc/throttled-stream.ts';
 
 /**
- * The inter-broker methods that carry records which the other broker forwards to its clients.
- * Unlike a slow client's stream, these are never cancelled to free memory, as each serves many
- * clients.
+ * The methods that stream records to another broker, for that broker's clients. Each stream serves
+ * many clients, so it is never cancelled to free memory, as a slow consumer's own stream would be.
  */
 const RELAYING: ReadonlySet<string> = new Set(
   [

@@ -125,10 +125,10 @@ interface Services {
   readonly inspection: ReturnType<typeof buildInspection>;
 }
 
-/** The named services, as a parameter type for a function that builds other services on top of them. */
+/** The already built services that another service depends on, for example `Built<'schemas' | 'records'>`. */
 type Built<Name extends keyof Services> = Pick<Services, Name>;
 
-/** Builds the services and doors of a broker. Returns their components, in the order in which they start. */
+/** Builds a broker's client-facing services and protocol handlers, and returns them in start order. */
 export function clientServices(
   config: NodeConfig,
   node: ClientServicesDeps,

@@ -54,8 +54,8 @@ export function createPartitions(
       synced: (tookMs) => diskHealthCheck.synced(tookMs),
       writeMs: () => diskHealthCheck.writeMs(),
       diskHangs: () => lifecycle.diskHangs,
-      // The configuration files of other brokers are not known here, so their throttles are
-      // computed as if they had this broker's file.
+      // Computes the replication throttle of broker `id`. Its dynamic settings are in the metadata,
+      // but its configuration file is unknown, so assume that the file equals this broker's.
       throttleOf: (id, side) =>
         settingsAt(settings.configured, deps.image(), id).config[
           `${side}.replication.throttled.rate`
@@ -113,10 +113,7 @@ export const partitionsComponent = (partitions: PartitionManager): Component => 
   stop: () => partitions.close(),
 });
 
-/**
- * Timeouts for telling the controller this broker's load, and which records are in the object
- * store. A report that takes longer is given up, and the next report starts over.
- */
+/** Timeouts for reporting this broker's load and its uploads to the controller: in total, and per attempt. */
 const REPORT_LIMITS = { deadlineMs: 5000, tryMs: 2000 };
 
 export function loadReportsComponent(

@@ -58,14 +58,15 @@ export function readSecrets(
 }
 
 /**
- * Creates the cipher for restore points, if `archive.secret.file` is set. The file is read at each
- * use, so that verifying a backup fails if the secret needed to restore it is no longer there.
+ * Creates the cipher that encrypts the metadata of backups, if `archive.secret.file` is set. The
+ * file is reread at each use. With a cached key, a backup could pass verification after its key was
+ * lost.
  */
 function openCipher(config: NodeConfig): Cipher | undefined {
   const file = config['archive.secret.file'];
   if (file === '') return undefined;
   const atStart = readCipher(config);
-  // If the secret is not in a regular file, keep the first result: a pipe can be read only once.
+  // Do not reread the secret later unless it is in a regular file: a pipe can be read only once.
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return atStart;
   const current = (): Cipher => {
     try {
@@ -118,7 +119,7 @@ function readSecret(
   } catch (error) {
     throw new SecretError(`${key} cannot be read: ${messageOf(error)}`);
   }
-  // Windows has access lists instead of file modes, and reports every writable file as 0666.
+  // Skip the permission check on Windows, which reports mode 0666 for every writable file.
   if (process.platform !== 'win32')
     checkSecretMode(mode, file, key === 'cluster.secret.file' ? undefined : 'a password');
   return bytes;
@@ -175,11 +176,12 @@ function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
 }
 
 /**
- * Tests the object store by writing, reading, listing and deleting an object. Rejects with the
- * first StoreError, unless an object lock has caused it. The test object then stays in the bucket.
+ * Tests the object store by writing, reading, listing and deleting an object, and rejects on
+ * failure. If the bucket's object lock forbids overwriting or deleting that object, the test still
+ * passes.
  */
 export async function probeStore(store: ObjectStore, config: NodeConfig): Promise<void> {
-  // Derive the test object's key from this node's identity, so that a crash's leftover is reused.
+  // Use the same key at each start of this node, so that crashes cannot pile up test objects.
   const node = [config['cluster.id'], config['node.id'], hostname(), resolve(config['log.dir'])];
   const content = createHash('sha256').update(node.join()).digest();
   const key = `probes/${content.toString('hex', 0, 8)}`;

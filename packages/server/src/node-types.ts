@@ -25,9 +25,7 @@ export interface Node {
    * themselves: `main.ts` passes changes on to them.
    */
   readonly settings: NodeSettings;
-  /**
-   * Resolves when the node listens; see `unready` for when it serves. Rejects with a StartError.
-   */
+  /** Starts the node, or rejects with a StartError. Once it resolves, the node listens, but may not be ready yet. */
   start(): Promise<void>;
   /**
    * Moves leadership away, then stops everything. May be called at any time, also when `start`
@@ -62,7 +60,7 @@ export interface Node {
   onFatal(listener: (reason: StartError) => void): void;
 }
 
-/** The parts of a broker that the extra components of `StartOptions.components` can use. */
+/** The broker internals that are passed to extra components, such as those that tests add. */
 export interface BrokerParts {
   readonly partitions: PartitionIo;
   readonly controller: ControllerAdminClient;
@@ -92,7 +90,7 @@ export interface StartOptions {
   readonly snapshotEntries?: number;
   /** Creates extra components that start and stop with the broker. Used by tests and `relevo backup drill`. */
   readonly components?: (parts: BrokerParts) => readonly Component[];
-  /** Called with each image that the node applies, before its components see it. */
+  /** Called with the new cluster metadata after each change, before the node's components are notified. */
   readonly onImage?: (image: ClusterImage) => void;
   /**
    * The feature levels that the node supports, so that a test can imitate another version of

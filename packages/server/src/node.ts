@@ -86,9 +86,10 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
   const deps = { ...ports, publisher, image, supported, known, objects: new Objects(opened) };
   const measured = { ...deps, timers: deps.localHealth.timers };
-  // Calls normally carry the cluster id, and a node of another cluster answers with a retriable
-  // error, as stale DNS may be the cause. A brand-new node omits the id. If it is configured for
-  // the wrong cluster, its registration then fails for good, instead of being retried forever.
+  // Calls to other nodes carry the expected cluster id. A mismatch is retried, because stale DNS
+  // may have caused it. On a node's very first start, a wrong `cluster.id` is the likelier cause.
+  // So such a node omits the id, and its registration fails with a fatal error instead of being
+  // retried forever.
   const isNew = (): boolean => directory.incarnations.length <= 1 && image().brokers.size === 0;
   const expected = (): string | undefined => (isNew() ? undefined : config['cluster.id']);
   const inCluster = { ...deps, transport: expectingCluster(transport, expected) };
@@ -171,8 +172,8 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     clientServices(config, { ...node, ...cluster, partitions, lifecycle }, options);
   const listeners = new Listeners(config, { ...node, members, components: () => components });
 
-  // Components start first to last, and stop last to first. In this order, changes of the cluster
-  // image reach the partitions before any client sees them.
+  // Components start in this order, and stop in reverse. They also get metadata changes in this
+  // order, so the partitions apply a change before the services that could reveal it to clients.
   const components: readonly Component[] = [
     {
       name: 'data directory',
@@ -190,8 +191,8 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     { name: 'order of changes', start: () => order.start(), stop: () => order.stop() },
     { name: 'controller client', stop: () => client.close() },
     revocations,
-    // The listeners open before the quorum starts, because the voters must reach each other, and
-    // close before it stops.
+    // The network listeners open before the controller starts, so that voters can reach each other.
+    // They close before the controller stops, so they need two entries in this list.
     { name: 'listeners, opened', start: () => listeners.open() },
     ...(controller === undefined ? [] : [controllerComponent(controller)]),
     { name: 'listeners, closed', stop: () => listeners.close() },
@@ -212,7 +213,8 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     {
       name: 'registration',
       routes: () => reachability.routes(),
-      // Not awaited: it may take long to find a controller, and the node is up meanwhile.
+      // Register in the background: finding a controller may take long, and must not block the
+      // start.
       start: () => addressChange.start(() => void lifecycle?.start()),
       stop: () => addressChange.stop(),
     },

@@ -180,9 +180,10 @@ export class ArchiveController implements Component {
   }
 
   /**
-   * Lists the tiered records that would be lost if the cluster started over with an empty archive.
-   * While the object store works, logs that are still complete on disk are listed too, because
-   * local retention may delete their old segments at any time.
+   * Lists the records of tiered topics that `relevo backup reset` would lose, because they exist
+   * only in the object store. Unless the store has lost the cluster's data, logs that are still
+   * complete on disk are listed too: local retention may delete their uploaded segments at any
+   * time.
    */
   async #planReset(
     generation: string,

@@ -35,20 +35,18 @@ import { StoreHealth } from './store-health.ts';
 import { StoreHolds } from './store-holds.ts';
 
 const TICK_MS = 100;
-/**
- * How long a restore point that a user has requested is retried, for example while leaders change.
- */
+/** How long the controller keeps trying to make a backup that a user has requested. */
 const REQUEST_MS = 15_000;
 const REQUEST_RETRY_MS = 250;
-/** The most expired restore points to delete in one run, so that a large backlog does not delay new ones. */
+/** Limit for the expired backups deleted in one run, because no new backup can be made during that run. */
 const EXPIRED_PER_TURN = 20;
-/** Once backups have been failing for this long, which exceeds a failover, they may skip leaderless partitions. */
+/** If backups have been failing for this long, the next may omit the newest records of leaderless partitions. */
 const PARTIAL_AFTER_MS = 10_000;
 
 export class ArchiveKeeper {
   /**
-   * A lock that lets only one of these run at a time: a backup, a restore, or the start of a
-   * garbage collection in the object store. Starting a collection would make the other two fail.
+   * A mutex for backups, restores and the start of a garbage collection in the object store. A
+   * backup or restore would fail if a garbage collection started while it was running.
    */
   readonly turns: Semaphore = new Semaphore(1);
   readonly health: StoreHealth;
@@ -167,9 +165,9 @@ export class ArchiveKeeper {
     return this.turns.run(async () => {
       const { archive: former, clusterId = '' } = image();
       const next = await this.#newGeneration(dropsRemoteParts);
-      // If the object store was wiped, the cluster's old folder is no longer in its catalog, but
-      // leaders may have kept uploading there. Register the folder again, so that an operator can
-      // see and delete it.
+      // Make sure that the object store's catalog lists the folder that the cluster used before
+      // this reset, so that an operator can find and delete it. If the store was wiped, the catalog
+      // entry is gone, but leaders may have uploaded more objects to that folder since.
       if (former !== undefined) await catalog.register(former.generation, clusterId);
       return next;
     });
@@ -339,7 +337,7 @@ export class ArchiveKeeper {
     const { catalog } = this.#deps;
     const last = this.#unpublished;
     if (last === undefined) return;
-    // A damaged restore point must not prevent the next one from being made.
+    // If the previous backup is damaged, skip it: throwing would prevent all further backups.
     const head = await unlessLost(catalog.headAt(last.head));
     if (head !== undefined) await catalog.publishOnce(head);
     this.#published = head?.point ?? unreadablePoint(last.id);
@@ -378,9 +376,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Begins a garbage collection in the object store, and increments the count of collections. An
-   * upload is refused if that count has risen twice since it began. So retrying a failed collection
-   * does not increment the count again, or slow uploads might never succeed.
+   * Begins a garbage collection in the object store, and increments the round number in the
+   * metadata. Retrying a failed collection keeps the number: an upload that began two rounds ago is
+   * refused, so frequent increments would keep slow uploads from ever succeeding.
    */
   async #beginRound(isForced: boolean): Promise<{ image: ClusterImage; strays: Head[] }> {
     const { controller, clock, image } = this.#deps;

@@ -29,7 +29,7 @@ export class ArchiveTasks {
     );
   }
 
-  /** Starts the tasks that are due. `isOn` is false if none may run, as on a standby controller. */
+  /** Starts the tasks that are due, unless `isOn` is false, as it is on a standby controller. */
   review(isOn: boolean): void {
     const { clock } = this.#deps;
     for (const task of this.#tasks) {
@@ -59,6 +59,6 @@ export class ArchiveTasks {
   }
 }
 
-/** The absolute time between now and `wallMs`. So a timestamp far in the future cannot postpone a task for long. */
+/** Returns the age of a timestamp. One in the future counts as old too, so it cannot postpone a task for long. */
 export const ageOf = ({ clock }: Pick<Ports, 'clock'>, wallMs: number): number =>
   Math.abs(clock.wallMs() - wallMs);

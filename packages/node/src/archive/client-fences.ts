@@ -1,7 +1,7 @@
 /**
- * Keeps group members and transactional producers from before a restore out of the restored
- * cluster. Records that fence them are appended to the backups of the coordinators' logs. Leaders
- * load those backups before they lead, so no coordinator ever serves without these records.
+ * After a cluster is restored from a backup, its earlier group members and transactional producers
+ * must be fenced. This file appends records that fence them to the backups of `__consumer_offsets`
+ * and `__transaction_state`, so the coordinators load those records before they serve any client.
  */
 import { inParallel, isLost } from '@relevo/archive/objects';
 import type { ObjectBuilder } from '@relevo/archive/objects';
@@ -71,7 +71,7 @@ export async function fencesFor(
   return { records, committed, warnings };
 }
 
-/** Returns a copy of a partition's backup with `records` appended. The caller must then upload `object`. */
+/** Returns a partition's backup with `records` appended. Their bytes go into `object`, which the caller uploads. */
 export function withRecords(
   { clock, crc32c }: ArchiveDeps,
   backup: PartitionBackup,

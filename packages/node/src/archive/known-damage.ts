@@ -20,7 +20,7 @@ const SPANS_MAX = 1000;
 const PROBLEMS_MAX = 10;
 const REPAIR_MS = 600_000;
 const REPAIRS_AT_ONCE = 4;
-/** With n unreadable offset ranges in the object store, they are read again every n times this interval. */
+/** The wait before unreadable ranges in the object store are read again, per range: 30 s if there are three. */
 const RECHECK_MS = 10_000;
 
 export class KnownDamage {
@@ -70,7 +70,7 @@ export class KnownDamage {
     }
   }
 
-  /** Asks leaders to upload damaged offset ranges again. Ranges with no local copy are only checked again. */
+  /** Has leaders upload damaged offset ranges again. A range that no disk has is reread, in case it is intact again. */
   async settle(): Promise<void> {
     const { catalog, clock } = this.#deps;
     await catalog.checkRegistered(this.#generation);

@@ -144,11 +144,11 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
     const timeMs = clock.wallMs();
     await askAll(methods.holdWatermarks, HOLD_MS);
     const image = current();
-    // Give up if any leader has changed. Each broker listed the partitions that it leads at some
-    // moment between these two cluster images, so the lists might not match `image`.
+    // Give up if a partition's leader has changed since the backup began. Each broker backs up the
+    // partitions that it leads, so this partition might be backed up twice or not at all.
     if (!hasSameLeaders(before, image)) throw unavailable('leaders have changed meanwhile');
-    // Give up if a topic was deleted meanwhile. The restore point would hold that topic's records
-    // without listing the topic, so erasing it from the object store would miss them.
+    // Give up if a topic was deleted since the backup began. The backup would contain its records
+    // but not its name, so a later request to erase the topic's records would not find them.
     if (image.topicsById.size < before.topicsById.size)
       throw unavailable('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };

@@ -17,7 +17,7 @@ import type { ArchiveDeps } from './archive-deps.ts';
 
 const NAMED_MAX = 10;
 
-/** Finds an older backup for each partition that is missing from `lists`, the brokers' lists of new uploads. */
+/** Finds an older backup of each partition that no broker has uploaded for the current restore point. */
 export async function stalePartitions(
   deps: ArchiveDeps,
   image: ClusterImage,

@@ -1,6 +1,6 @@
 /**
- * The controller's own edits of archive pointers, which say what each partition has in the object
- * store. An edit is ignored if the partition's leader has changed the pointer first.
+ * Lets the controller edit archive pointers: the metadata that says which of a partition's records
+ * are in the object store. An edit is ignored if the partition's leader changes the pointer first.
  */
 import type { Uuid } from '@relevo/base/ids';
 import type { PointerProposal } from '@relevo/controller/commands';
@@ -28,9 +28,8 @@ export function pointerEdit(
 }
 
 /**
- * A restore pauses retention for `backup.restore.pause.ms`. This shortens those pauses if the
- * setting is lower now, as happens when the restored settings include a short
- * `erasure.deadline.ms`.
+ * After a restore from backup, retention deletes nothing for `backup.restore.pause.ms`. If that
+ * setting has been lowered since, this shortens each partition's remaining pause to the new value.
  */
 export async function shortenPauses(deps: ArchiveDeps): Promise<void> {
   const image = deps.image();

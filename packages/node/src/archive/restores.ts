@@ -56,8 +56,8 @@ import {
 } from './stored-points.ts';
 
 /**
- * A restored cluster's metadata version starts at the current time in ms, multiplied by this. No
- * controller commits 100 changes per ms, so that is above any version that clients have seen.
+ * After a restore, the counter of metadata changes restarts at the wall-clock time in ms times
+ * this. No controller commits 100 changes per ms, so clients never see the counter go backwards.
  */
 const VERSIONS_PER_MS = 100;
 
@@ -88,7 +88,8 @@ export async function restoreCluster(
   const { catalog, random, logger } = deps;
   const image = deps.image();
   const scope = defined(image.archive, 'the archive of a restore');
-  // A retry of a completed restore succeeds, because the caller may have missed the first answer.
+  // If this backup is already restored, report success again: the client may have missed the
+  // response.
   const isRepeat =
     scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
   if (!isRepeat) checkEmpty(image);
@@ -112,9 +113,9 @@ export async function restoreCluster(
   const backups = await partitionsOf(deps.objects, head);
   // A dry run skips reading the coordinators' logs, which can be large.
   const fences = await fencesFor(deps, source, writes ? backups : []);
-  // Some transactions were committing at the time of the backup. Have the leaders write their
-  // commit markers before serving clients. Otherwise a producer's next transaction could add
-  // records before the marker, and they would be committed too.
+  // Tell the partition leaders which transactions were committing at the time of the backup, so
+  // that they write the commit markers before serving clients. A marker written later could wrongly
+  // commit records of the same producer's next transaction too.
   const outcomes = fences.committed && { committed: fences.committed, timeMs: point.timeMs };
   const restore = new Restore(deps, scope, head, backups, fences);
   const isErased = await catalog.erasures(point.generation);
@@ -275,8 +276,8 @@ class Restore {
     });
     const timeline = branch(timelineOf(source), uuidFromBytes(this.#deps.random.bytes(16)), {
       ends: backups.map(({ endOffset }) => endOffset),
-      // Backups by older versions do not record the last stable offset. Fall back on `manifestEnd`,
-      // the end of the leader's background uploads, which never go past the last stable offset.
+      // Backups by older versions lack the last stable offset. `manifestEnd`, the offset up to
+      // which the leader had uploaded its log in the background, is a safe lower bound for it.
       stables: backups.map(({ stableOffset, manifestEnd }) => Math.max(stableOffset, manifestEnd)),
       committed: outcomes?.committed ?? [],
       isConsistent: this.#isConsistent,
@@ -295,9 +296,8 @@ class Restore {
   }
 
   /**
-   * Uploads the seeds (what the first leaders fill the restored logs with), and has the controller
-   * create the restored topics. With `source`, the cluster image at the restore point, the metadata
-   * of the whole cluster is restored too.
+   * Uploads the descriptions of the restored logs, and has the controller create the topics. To
+   * restore a whole cluster, pass its backed-up metadata as `source`.
    */
   async commit(source?: ClusterImage): Promise<void> {
     const { objects, controller, random, image, clock } = this.#deps;
@@ -346,10 +346,7 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
   return warnings;
 }
 
-/**
- * Returns warnings if the live brokers span too few racks for `min.insync.racks`. `inherited` has
- * the cluster-wide settings at the restore point, if those are restored too.
- */
+/** Returns warnings if the live brokers are in fewer racks than restored topics need (`min.insync.racks`). */
 function rackWarnings(
   deps: ArchiveDeps,
   topics: Iterable<LiveTopic>,

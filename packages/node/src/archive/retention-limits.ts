@@ -87,7 +87,7 @@ export function keepRecords(
   return { topics, warnings };
 }
 
-/** Carries the backed-up cluster's retention time for committed offsets over, if this cluster's is shorter. */
+/** Makes a restored cluster use the backup's `offsets.retention.minutes`, if its own default is shorter. */
 export function keepOffsets(
   image: ClusterImage,
   source: ClusterImage,
@@ -98,7 +98,8 @@ export function keepOffsets(
   if (!source.topicsByName.has(GROUPS_TOPIC) || !isLower(now.get(OFFSETS_LIMIT), before))
     return { source, warnings: [] };
   const lower = `this cluster's ${OFFSETS_LIMIT}=${now.get(OFFSETS_LIMIT)}`;
-  // Only warn if the backup's offset retention is unknown, or this cluster has set its own.
+  // Leave `offsets.retention.minutes` unchanged and just warn, if the backup does not record its
+  // old value, or if an operator has set it dynamically on this cluster.
   if (before === undefined || ofCluster(image).has(OFFSETS_LIMIT))
     return {
       source,
@@ -122,6 +123,6 @@ const ofCluster = ({ brokerSettings }: ClusterImage): ReadonlyMap<string, string
 export const limitsAt = ({ retentionLimits }: Head, source: ClusterImage): Limits =>
   new Map([...ofCluster(source), ...retentionLimits]);
 
-/** Compares two limits. One that is negative or unknown counts as no limit. */
+/** Whether the retention limit `one` is lower than `other`. A negative or missing value means unlimited. */
 const isLower = (one = '-1', other = '-1'): boolean =>
   Number(one) >= 0 && (Number(other) < 0 || Number(one) < Number(other));

@@ -60,7 +60,7 @@ async function* scrubPartition(
   }
 }
 
-/** Index pages are stored twice in the object store. If only one copy of `page` is left, this writes another. */
+/** The object store has two copies of each index of uploaded records. If one is lost, this replaces it. */
 async function keepTwoCopies(
   { objects, random, logger }: ArchiveDeps,
   page: Extent,
@@ -87,7 +87,7 @@ export function readPoint(
   return unlessLost(read());
 }
 
-/** Checks the tail of each partition's backup for damage: the records that background uploads had not covered. */
+/** Checks each partition backup's tail for damage: the newest records, which were uploaded just for that backup. */
 export async function* scrubTails(
   { objects }: ArchiveDeps,
   backups: readonly PartitionBackup[],

@@ -29,13 +29,13 @@ const MISSED_HEARTBEATS = 3;
 const ASK_MS = 5000;
 /** The cluster's status object in the object store is rewritten when the status changes, but at most this often. */
 const HEARTBEAT_PAUSE_MS = 1000;
-/** When the scan for damage is rate-limited, each read counts as at least this size, as requests cost money too. */
+/** Each read of the damage scan counts as at least this size for its rate limit, since stores bill per request. */
 const BLOCK_BYTES_MIN = 256 * 1024;
 
 /** The most attempts to discard a damaged backup. An attempt fails if the leader commits an upload first. */
 const DROP_TRIES = 5;
 
-/** The progress and findings of the scan for damage in `generation`, the cluster's folder in the object store. */
+/** The progress and findings of the scan for damaged objects in this cluster's folder of the object store. */
 interface State {
   readonly generation: string;
   readonly damage: KnownDamage;
@@ -164,7 +164,7 @@ export class StoreHealth {
     const { image, brokerCalls, clock } = this.#deps;
     this.#askedMs = clock.wallMs();
     const live = [...image().brokers.values()].filter(({ fenced }) => !fenced);
-    // A broker that does not answer is asked again the next time.
+    // Ignore brokers that do not answer: this poll for damaged objects is repeated regularly.
     const answers = await Promise.allSettled(
       live.map(({ id }) =>
         brokerCalls.call(
@@ -257,9 +257,9 @@ export class StoreHealth {
   }
 
   /**
-   * Makes leaders upload damaged partitions again, so that later backups do not reuse damaged
-   * objects: the whole log, or only its newest records if it is tiered. Returns the ranges for
-   * which this must be retried, because it conflicted with a concurrent upload.
+   * Invalidates the backups of the partitions with damaged ranges (`spans`), so that their leaders
+   * upload them again. For a tiered log, only the newest records are uploaded again. Returns the
+   * ranges that need another attempt, because a leader committed an upload at the same time.
    */
   async #dropBackups(generation: string, spans: readonly DamagedSpan[]): Promise<DamagedSpan[]> {
     const image = this.#deps.image();

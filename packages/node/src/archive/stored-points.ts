@@ -23,8 +23,8 @@ export const notFound = (what: string): ApiError =>
   new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup list"`);
 
 /**
- * Finds a restore point in the object store by its id. The id `latest` selects the newest complete
- * point, ignoring those that this cluster has made itself.
+ * Finds a restore point (a backup) in the object store by its id. The id `latest` is for restoring
+ * a lost cluster into this one, so it selects the newest complete backup made by another cluster.
  */
 export async function findPoint(
   { catalog, image, objects }: ArchiveDeps,
@@ -65,8 +65,9 @@ export async function* pointsWith(
     .filter((point) => id === LATEST || id === point.id)
     .reverse()
     .map(async (point) => {
-      // A restore point's root object has a second copy in the object store's catalog. Fall back on
-      // that copy, because it is the only one that backup verification checks.
+      // If a backup's root object is damaged, use its copy in the object store's catalog.
+      // Verification reads only that copy, so a backup that passed verification could otherwise
+      // fail here.
       const head = await catalog.headAt(point.head).catch(async (error: unknown) => {
         const copy = isLost(error) && (await catalog.published(archive.generation, point.id));
         if (copy) return copy;
@@ -74,8 +75,7 @@ export async function* pointsWith(
       });
       return { head, ...(await objects.decode(head.topics, PointTopicsCodec)) };
     });
-  // Wait for all reads without throwing. The loop below throws a read's error only if the caller
-  // iterates as far as that restore point.
+  // Do not throw yet if a backup is unreadable: the caller may stop iterating before reaching it.
   await Promise.allSettled(reads);
   for (const read of reads) {
     const found = await (skipsDamaged ? unlessLost(read) : read);
@@ -87,9 +87,9 @@ export async function* pointsWith(
 }
 
 /**
- * Returns the ids of topics with this name in pinned restore points, which are kept because
- * restored topics refer to their objects. Searches this cluster's points, and the one it was
- * restored from.
+ * Returns the ids of the topics called `name` in pinned backups. A backup is pinned (never deleted)
+ * while a restore's topics still use its objects. Only this cluster's backups are searched, and the
+ * backup that this cluster was restored from.
  */
 export async function pinnedTopicIds(
   { catalog, image, objects }: ArchiveDeps,

@@ -1,7 +1,4 @@
-/**
- * The protocols that brokers can serve to clients in addition to gRPC. The settings of a node,
- * `listener.any`, the addresses that a broker registers, and `relevo start` all use this table.
- */
+/** Lists the protocols that brokers serve to clients in addition to gRPC, with their listener settings. */
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { kafkaRows, kafkaMistakes, registeredKafkaAddresses } from './kafka-config.ts';
 import type { KafkaConfig } from './kafka-config.ts';
@@ -9,7 +6,7 @@ import type { GrpcAddresses } from './listener-addresses.ts';
 import { mqttRows, mqttMistakes } from './mqtt-config.ts';
 import type { MqttConfig } from './mqtt-config.ts';
 
-/** The settings of all client protocols besides gRPC. Add those of a new protocol with `&`. */
+/** The settings of all client protocols other than gRPC. */
 export type ProtocolsConfig = KafkaConfig & MqttConfig;
 
 export const protocolRows = { ...kafkaRows, ...mqttRows };
@@ -43,8 +40,9 @@ export interface ClientProtocol {
    */
   readonly isOptIn?: boolean;
   /**
-   * What `relevo start` adds to the gRPC port to get this protocol's port: at most 8, and HTTP
-   * already uses 1. If undefined, the protocol is off by default.
+   * The protocol's port in a local cluster (`relevo start`), relative to the gRPC port. It must be
+   * at most 8, and not 1, which is the offset of HTTP. If undefined, the protocol is off by
+   * default.
    */
   readonly localPortOffset?: number;
   /** Returns the contradictions between the protocol's settings, one message each. */

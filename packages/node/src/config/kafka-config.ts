@@ -50,10 +50,7 @@ export const kafkaRows = {
 
 export type KafkaConfig = ValuesOf<typeof kafkaRows>;
 
-/**
- * Returns the name under which a broker registers a Kafka listener. Kafka and gRPC addresses are
- * registered in one list, so it is a name that no gRPC listener can have.
- */
+/** Prefixes a Kafka listener's name for the broker's registration, so it cannot clash with a gRPC listener's. */
 export const kafkaListenerName = (listener: string): string => `kafka:${listener}`;
 
 /**
@@ -74,10 +71,7 @@ export const usesDialedHost =
     return config['listener.grpc'].some(({ address }) => address === told?.address);
   };
 
-/**
- * Returns the gRPC listener for the same network as `listener`: the one of that name, or else the
- * first.
- */
+/** Returns the gRPC listener whose name is `listener`, or the first gRPC listener if there is none. */
 const sameNetwork = (
   grpc: readonly ListenerAddress[],
   listener: string,
@@ -98,8 +92,8 @@ export function registeredKafkaAddresses(
 }
 
 /**
- * Returns the address to advertise for a listener that is bound to `address`. A wildcard host is
- * replaced by the host at which clients reach the gRPC listener of the same name.
+ * Returns the address to advertise for a listener that is bound to `address`. A wildcard host such
+ * as 0.0.0.0 is replaced by the host that this broker advertises for gRPC.
  */
 export function autoAddress(
   grpc: readonly ListenerAddress[],

@@ -1,4 +1,4 @@
-/** Settings that are addresses of listeners. */
+/** Parses the listener addresses in settings, such as `inside://10.0.0.1:9093`. */
 import { parseHostPort } from '@relevo/base/host-port';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';

@@ -1,4 +1,4 @@
-/** How the settings of the gRPC listeners depend on each other: their defaults, and their contradictions. */
+/** Derives the defaults of the gRPC listener settings, and checks that those settings are consistent. */
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { DEFAULT_LISTENER, isWildcard } from './listener-addresses.ts';
 

@@ -5,10 +5,7 @@
 
 export const ZONES_MAX = 9;
 
-/**
- * Returns a broker's zone. Brokers get the zones a, b, c and so on in turn, so that the first
- * three, which are the voters, are spread.
- */
+/** Assigns brokers to the zones a, b, c… round-robin, which spreads the quorum voters (brokers 1 to 3). */
 const localZoneOf = (id: number, zones: number): string =>
   String.fromCharCode('a'.charCodeAt(0) + ((id - 1) % zones));
 

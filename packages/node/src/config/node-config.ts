@@ -77,7 +77,8 @@ const OTHER_VARIABLES = new Set([
   'RELEVO_IMAGE',
   'RELEVO_PROFILE',
   'RELEVO_REWRITE',
-  // The credentials for the `relevo` CLI, which may be set in a broker's container too.
+  // The `relevo` CLI's login variables, such as RELEVO_USER. A broker's container may have them
+  // too.
   ...[
     'TLS',
     'CA',
@@ -226,10 +227,7 @@ function sharedAddress(
   return Object.fromEntries(['listener.grpc', 'listener.http', ...others].map((key) => [key, any]));
 }
 
-/**
- * Whether a setting's value is blank. Unset variables in a compose file or a template end up that
- * way.
- */
+/** Whether a setting's value is blank, as when a Docker Compose file substitutes an undefined variable. */
 const isEmpty = (value: unknown): boolean =>
   value === null || (typeof value === 'string' && value.trim() === '');
 

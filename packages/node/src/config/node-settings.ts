@@ -58,10 +58,7 @@ export class NodeSettings {
     });
   }
 
-  /**
-   * Returns an options object that is updated in place whenever the settings change, for a class
-   * that reads its options at each use. A copy of the object is not updated.
-   */
+  /** Builds an options object from the settings, and updates that same object whenever the settings change. */
   view<Options extends object>(optionsOf: (config: NodeConfig) => Options): Options {
     const options = optionsOf(this.#current);
     this.onChange((config) => Object.assign(options, optionsOf(config)));

@@ -105,10 +105,7 @@ function expandedPath(name: string, path: string, environment: PathContext['envi
     .replace(/^~/, home);
 }
 
-/**
- * Throws if `log.dir` looks like a list, as Kafka's `log.dirs` is. A comma counts as part of a
- * directory's name only if that directory exists.
- */
+/** Throws if `log.dir` looks like a comma-separated list, unless a directory with that comma in its name exists. */
 function refuseList(path: string, literal: string): void {
   if (!path.includes(',') || existsSync(literal.replace(/(,[^,/\\]*)[^,]*$/, '$1'))) return;
   throw new ConfigError(

@@ -18,10 +18,7 @@ import { CONFIG_KEYS, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
 
-/**
- * Checks for a value that a configuration file may have, but that would put a running cluster out
- * of service. Returns what is wrong, or false.
- */
+/** Checks a setting's new dynamic value. Returns why it would break the running cluster, or false if it is safe. */
 type Rule = (value: number, image: ClusterImage) => string | false;
 type Rules = Readonly<Partial<Record<keyof NodeConfig, Rule>>>;
 
@@ -102,8 +99,8 @@ export function checkTogether(
   before: BrokerSettingsState,
   after: BrokerSettingsState,
 ): void {
-  // Refuse a change that makes the security settings contradict each other. Other contradictory
-  // settings are ignored by each node, but ignoring security settings could turn off the ACLs.
+  // Refuse a change that makes the security settings contradict each other. Nodes cannot simply
+  // ignore such values, as they do with other invalid settings, because that could turn off ACLs.
   const [was, is] = [before, after].map(
     (state) => securityMistakes(settingsAt(configured, state, ALL_BROKERS).config)[0],
   );

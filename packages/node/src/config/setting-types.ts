@@ -17,11 +17,11 @@ interface SettingRow {
   readonly schema: z.ZodType;
   /** The setting's description, in Markdown. It is shown in the docs, and to clients that describe settings. */
   readonly text: string;
-  /** The default in words, if the value alone would mislead or depends on other settings. */
+  /** Describes the default for the docs, if the plain value would mislead or depends on other settings. */
   readonly defaultText?: string;
   /** Advice on what value to choose, for the error message when this required setting is missing. */
   readonly ifMissing?: string;
-  /** Where the setting can be changed while brokers run. Without a scope, it needs a restart. */
+  /** Whether the setting can be changed at run time per broker, or only cluster-wide. If absent, it needs a restart. */
   readonly scope?: Scope;
 }
 

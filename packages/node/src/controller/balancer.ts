@@ -56,7 +56,7 @@ const SETTLED_MS = 5000;
  * leaders.
  */
 const QUIET_MS = 2000;
-/** How often the balance is checked without a metadata change, since partitions grow without causing one. */
+/** How often the balancer checks for imbalance even if the metadata is unchanged, because partitions grow. */
 const REVIEW_MS = 30_000;
 /** Planning visits every replica, so the delay before replanning grows with their number: 30 s for 300,000. */
 const QUIET_MS_PER_REPLICA = 0.1;
@@ -103,7 +103,7 @@ export class Balancer {
   /** Counts the metadata changes that affect balancing, so that planning can be skipped if there were none. */
   #changes = 0;
   #obstacles: readonly Obstacle[] = [];
-  /** The last line that was logged about each subject, so that it is not repeated. */
+  /** The last logged message of each kind, such as `obstacles`, so that the same message is not logged again. */
   readonly #said = new Map<string, string>();
   readonly #emptySinceMs = new Map<BrokerId, number>();
   #isChangingVoters = false;
@@ -307,8 +307,8 @@ export class Balancer {
     const inputs = JSON.stringify([this.#changes, this.#premises, topicDefaults, loads]);
     if (inputs === this.#reviewed) return;
 
-    // If a broker has no replicas at all, use the strict tolerance for replica counts. The empty
-    // broker then gets its share even if the usual tolerance would accept the imbalance.
+    // If a broker has no replicas, as when it is new, tolerate less imbalance in replica counts
+    // than usual. Otherwise the cluster might count as balanced, and that broker would stay empty.
     const isNew = (id: BrokerId): boolean => this.#presence.replicasOn(id) === 0;
     const tolerances = serving.some(isNew) ? { ...EVEN_ENOUGH, count: EVEN.count } : EVEN_ENOUGH;
     const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;

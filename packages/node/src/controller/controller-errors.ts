@@ -28,7 +28,7 @@ export function notController(known: ControllerInfo | undefined): RpcError {
 export const isNotController = (error: unknown): boolean =>
   (error instanceof ApiError || error instanceof RpcError) && error.code === 'NOT_CONTROLLER';
 
-/** The address of the active controller that an error names, if any. */
+/** Returns the active controller's address from a NOT_CONTROLLER error, or undefined if the error has none. */
 export function controllerHint(error: unknown): string | undefined {
   if (!(error instanceof RpcError) || error.code !== 'NOT_CONTROLLER') return undefined;
   if (error.detail === undefined) return undefined;

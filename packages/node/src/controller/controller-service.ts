@@ -116,8 +116,8 @@ export interface ControllerServiceOptions {
   readonly handBackDelayMs: number;
   readonly defaults: ClusterDefaults;
   /**
-   * Whether the node was started with --force-new-cluster, so that its metadata log may lack leader
-   * epochs that brokers know (`Activate.mayLackEpochs`). Default: false.
+   * Whether the node was started with --force-new-cluster. Its metadata log may then have lost
+   * recent elections, so brokers may know higher leader epochs than the controller. Default: false.
    */
   readonly isForcedCluster?: boolean;
   /** The feature levels that this node supports. */
@@ -450,8 +450,9 @@ export class ControllerService {
   }
 
   /**
-   * Handles a metadata log entry that was proposed but may not have been committed. If this node
-   * still leads the quorum, it activates again, starting from the committed image.
+   * Deactivates the controller after a write to the metadata log ended with an unknown outcome. If
+   * this node is still the Raft leader, it soon reactivates the controller from the committed
+   * metadata.
    */
   #lost(reason: string): void {
     if (this.#state.name === 'standby') return;

@@ -106,7 +106,8 @@ export function createController(
         controller: () => publisher.controller(),
         applyCommitted: (entries) => controller.onCommitted(entries),
         restoreImage: (image) => controller.restoreImage(image),
-        // Ignore the reported active controller: as a quorum member, this node learns it from Raft.
+        // Ignore which controller the metadata stream calls active: this node learns that from
+        // Raft.
         setController: () => undefined,
       },
     },

@@ -1,7 +1,7 @@
 /**
- * On the active controller, marks the brokers that `SlowBrokers` finds as degraded, and unmarks
- * them. If this node is the slow one, it gives up the Raft leadership. Broker heartbeats trigger
- * the checks.
+ * Lets the active controller mark slow brokers as degraded, and clear the mark when they recover.
+ * If the controller's own node is slow, it gives up the Raft leadership. Heartbeats trigger the
+ * checks.
  */
 import type { DistanceDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
@@ -62,8 +62,7 @@ export class Degradations {
 
   takeOver(image: ClusterImage): void {
     this.#slow.takeOver(image, this.#deps.clock.monotonicMs());
-    // Log which brokers are marked as slow, in case the previous controller resigned before doing
-    // so.
+    // Log the degraded (slow) brokers, since the previous controller may not have logged them.
     for (const broker of degradedBrokers(image)) {
       const facts = { broker: broker.id, reason: describeDegradation(broker) };
       this.#deps.logger.info('a broker is still degraded', facts);
@@ -74,14 +73,14 @@ export class Degradations {
     this.#slow.observe(delta, this.#deps.clock.monotonicMs(), stretched(this.#deps, 1) > 1);
   }
 
-  /** Records a round trip to the active controller, so that this node knows the normal latency if it takes over. */
+  /** Records this node's latency to the active controller, as a baseline in case this node becomes the controller. */
   noteOwnRoundTrip(roundTripMs: number): void {
     const { publisher, clock } = this.#deps;
     const active = publisher.controller();
     if (active !== undefined) this.#slow.noteRoundTrip(active.id, roundTripMs, clock.monotonicMs());
   }
 
-  /** Called on the active controller with each heartbeat. */
+  /** Records the latencies in a broker's heartbeat, and checks from time to time whether any broker is slow. */
   heard(id: BrokerId, latencies: Latencies): void {
     const { publisher, clock, settings } = this.#deps;
     const image = publisher.image();

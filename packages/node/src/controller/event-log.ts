@@ -231,7 +231,7 @@ function moveEvent({ before, after }: PartitionDelta): string | undefined {
   return before.move?.from.join() === after.replicas.join() ? 'move cancelled' : 'move done';
 }
 
-/** Whether leadership went to the preferred replica, from a leader that could have continued. */
+/** Whether the preferred replica has taken over from a healthy leader, rather than in a failover or shutdown. */
 const isHandedBack = ({ before, after }: PartitionDelta, image: ClusterImage): boolean =>
   after.leader === preferredLeader(after) &&
   before !== undefined &&

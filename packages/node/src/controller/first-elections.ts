@@ -21,9 +21,7 @@ export class FirstElections {
   readonly #deps: FirstElectionsDeps;
   #timer: TimerHandle | undefined;
   #electing = false;
-  /**
-   * Whether another round of elections is needed, because the image changed during the current one.
-   */
+  /** Whether the metadata changed while leaders were being elected, so that the elections must run again. */
   #again = false;
   /**
    * Rises when this controller steps down, so that late results from an earlier term are ignored.
@@ -44,13 +42,10 @@ export class FirstElections {
     }
   }
 
-  /**
-   * Schedules elections if partitions may wait for their first leader. Call it with each change of
-   * the image while this node is active.
-   */
+  /** Schedules leader elections for new partitions. The active controller calls this after each metadata change. */
   observe(delta: MetadataDelta): void {
-    // A broker that is serving again may be able to lead new partitions for which earlier rounds of
-    // elections found no leader.
+    // A changed broker may have come back up, and be able to lead new partitions that lack a
+    // leader.
     const servesAgain = delta.brokers.length > 0;
     if (!servesAgain && !delta.partitions.some(({ after }) => isNeverLed(after))) return;
     this.#again = true;
@@ -85,7 +80,7 @@ export class FirstElections {
         this.#electing = false;
         if (isMore || this.#again) this.#schedule(clock.monotonicMs() - fromMs);
       },
-      // This only fails if leadership is lost; then the next controller continues.
+      // The election fails only if this controller is no longer active. Its successor will retry.
       (error: unknown) =>
         logger.debug('electing the first leaders of new partitions was interrupted', {
           error: messageOf(error),

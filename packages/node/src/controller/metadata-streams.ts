@@ -23,7 +23,7 @@ const WINDOW_ENTRIES_MAX = 10_000;
 const WINDOW_BYTES_MAX = 8 * 1024 * 1024;
 /** Limit for the size of the log entries in one message to a follower. */
 const PART_BYTES_MAX = 1024 * 1024;
-/** Limit for the records of a snapshot in one message. A partition takes about 50 bytes. */
+/** The most records of a metadata snapshot to send in one message. A partition's record has about 50 bytes. */
 const PART_RECORDS_MAX = 5_000;
 
 type Content = Pick<Partial<MetadataLogPart>, 'snapshot' | 'snapshotRecords' | 'entries'>;
@@ -34,7 +34,7 @@ interface Follower {
   sentIndex: LogIndex;
   /** The remaining messages of a metadata snapshot that is being sent to this follower. */
   unsent?: Content[];
-  /** The send buffer is full. */
+  /** Whether the stream to this broker has a full send buffer. */
   full: boolean;
   sentSinceTick: boolean;
   /** The list of quorum members that was last sent to this broker, so that it is resent only after a change. */

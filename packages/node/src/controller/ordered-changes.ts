@@ -1,8 +1,4 @@
-/**
- * Runs an admin call after taking an optimistic lock on the resources that it changes. This
- * enforces invariant K9: a delayed change must not take effect after a later change of the same
- * resource.
- */
+/** Runs admin calls under an optimistic lock, so that a delayed call cannot undo a later one (invariant K9). */
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
@@ -42,8 +38,8 @@ export function orderedChangeRoutes(
   }
 
   function inOrder(change: OrderedChange, context: CallContext): Promise<OrderedChangeResponse> {
-    // Wait for running admin calls that have locked the same resources. Such a call may still be
-    // waiting for the planner or the quorum, and this later call must not overtake it.
+    // Wait for earlier admin calls that change the same resources. They may be slow, for example
+    // while planning reassignments, and this call must not take effect before them.
     const earlier = [...running].flatMap(([done, { subjects, digest }]) =>
       digest !== change.digest && subjects.some((one) => overlaps(change.subjects, one))
         ? [done]

@@ -117,7 +117,7 @@ export class Proposals {
     this.#speculative = image;
   }
 
-  /** Stops, and rejects all waiting callers. */
+  /** Stops accepting controller commands, and rejects the pending ones with NOT_CONTROLLER. */
   end(reason: string): void {
     if (!this.active) return;
     this.#speculative = undefined;
@@ -133,8 +133,9 @@ export class Proposals {
   }
 
   /**
-   * Decides a command, and resolves with its answer once the decision is committed. Rejects with an
-   * ApiError that says why the command was refused, or with NOT_CONTROLLER.
+   * Runs a controller command, and resolves with its result once its metadata records are
+   * committed. Rejects with an ApiError that says why the command was refused, or with
+   * NOT_CONTROLLER.
    */
   async execute<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
@@ -218,9 +219,9 @@ export class Proposals {
    * this call, that this node is still the active controller.
    */
   async #settled(): Promise<void> {
-    // If a log entry is about to be sent, just wait for its commit, which proves that this node
-    // still leads. An entry that was already sent proves nothing, because the voters may have
-    // acknowledged it before this call.
+    // If a log entry is about to be replicated, its commit will prove that this node is still the
+    // Raft leader, so just wait for it. An entry that is already being replicated is no such proof:
+    // the voters may have acknowledged it earlier, and elected another leader since.
     if (this.#open.units.length > 0) return this.#join(this.#open);
     const last = [...this.#inFlight].at(-1);
     await Promise.all([last === undefined ? undefined : this.#join(last), this.confirmed()]);
@@ -270,7 +271,7 @@ export class Proposals {
     const batch = this.#open;
     this.#open = { units: [], waiters: [] };
     this.#inFlight.add(batch);
-    // A batch may be split into several entries. It is done only when all of them are committed.
+    // The batched metadata changes may need several log entries. Wait until all are committed.
     const proposals = entriesOf(batch.units).map((data) => this.#deps.propose(data));
     Promise.all(proposals).then(
       () => {

@@ -65,8 +65,9 @@ export const SILENT_PART = 3;
  */
 const TAKING_STOCK_PART = 2;
 /**
- * How many times per session timeout the controller checks for expired broker sessions. It must be
- * well above 2, because a gap of half the timeout is taken for a pause of the controller's process.
+ * How many times per session timeout the controller checks for expired broker sessions. Keep it
+ * well above 2: if two checks are half a timeout apart, the controller assumes that its process was
+ * paused.
  */
 const TICKS_PER_SESSION = 6;
 /**
@@ -357,9 +358,9 @@ export class SessionStreams {
       else this.#stock.mayServe.add(broker.id);
     }
     this.#release();
-    // The reply to a heartbeat normally waits until the quorum has confirmed that this controller
-    // is still active. If those confirmations are piling up, send an early reply too. A broker
-    // needs recent replies, because a heartbeat renews its session only if it acknowledges one.
+    // Reply at once if this heartbeat did not renew the session, or if earlier replies are still
+    // waiting for the quorum to confirm this controller's leadership. The broker needs a reply
+    // soon, because its heartbeats renew the session only if they acknowledge a recent reply.
     if (!counts || connection.unconfirmed > 1) this.#reply(connection);
   }
 
@@ -433,8 +434,7 @@ export class SessionStreams {
           const code = this.#refusalOf(connection, epoch);
           if (code !== undefined) this.#refuse(connection, code);
         },
-        // This node may no longer be the active controller. Do nothing: if it steps down, it closes
-        // all heartbeat streams anyway.
+        // Ignore a failed leadership check: a controller that steps down closes this stream anyway.
         () => undefined,
       )
       .finally(() => this.#refusing.delete(stream));
@@ -479,9 +479,9 @@ export class SessionStreams {
   }
 
   /**
-   * Checks by connecting to it whether a broker without a heartbeat stream is dead. Returns the
-   * reason if so, and else undefined. The kernel accepts connections even for a slow process, so
-   * silence for a third of the session timeout counts like a refused connection.
+   * Opens test connections to a broker. Returns why the broker counts as dead, or undefined if it
+   * is alive. It is dead if it refuses a connection, or accepts none for a third of the session
+   * timeout. A broker that is merely slow passes, because its kernel accepts the connections.
    */
   async #probe(broker: BrokerImage): Promise<string | undefined> {
     const { clock, timers, transport, logger } = this.#deps;

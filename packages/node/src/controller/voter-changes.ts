@@ -1,8 +1,8 @@
 /**
- * Adds, removes and replaces quorum voters on request (KIP-853), on the quorum's leader. Each
- * change is one log entry that also records the operator's intent. So a removed voter is not added
- * back automatically, and any later leader can complete a replacement (`member-upkeep.ts`). If no
- * node can replace a voter, its seat stays vacant until one can.
+ * Lets the Raft leader add, remove and replace quorum voters on request (KIP-853). The log entry of
+ * a change also stores what the operator asked for, such as "node 3 must not vote". So that node is
+ * not added back automatically, and a later leader can finish replacing it (`member-upkeep.ts`). If
+ * no node can replace a voter, the quorum stays smaller until one can.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -45,10 +45,7 @@ export interface VoterChangesDeps extends Pick<Ports, 'clock' | 'timers' | 'logg
   readonly image: () => ClusterImage;
 }
 
-/**
- * Adds, removes and replaces voters of the quorum. All changes reject with NOT_CONTROLLER, or with
- * REQUEST_TIMED_OUT if they had to wait too long.
- */
+/** Adds, removes and replaces quorum voters. Any change may reject with NOT_CONTROLLER or REQUEST_TIMED_OUT. */
 export class VoterChanges {
   readonly #deps: VoterChangesDeps;
 
@@ -56,10 +53,7 @@ export class VoterChanges {
     this.#deps = deps;
   }
 
-  /**
-   * Whether the node is a quorum voter. It still counts as one while its disk is being replaced,
-   * and while another node is taking over its seat.
-   */
+  /** Whether the node is a quorum voter, or will become one again once it has recovered from a disk replacement. */
   hasVote(id: BrokerId): boolean {
     const { configuration } = this.#deps.quorum.status();
     const { returning } = intentsOf(configuration);
@@ -173,9 +167,9 @@ export class VoterChanges {
   }
 
   /**
-   * Starts replacing quorum voter `id` with an observer, other than those that are `leaving` the
-   * cluster. Resolves before the replacement is complete: poll `hasVote(id)` for that. Safe to
-   * repeat. Rejects with INVALID_REQUEST.
+   * Starts replacing the quorum voter `id` with an observer that is not in `leaving`. The
+   * replacement is complete once `hasVote(id)` is false. Safe to repeat. Rejects with
+   * INVALID_REQUEST if the voter cannot be replaced.
    */
   async handOver(
     id: BrokerId,
@@ -235,9 +229,8 @@ export class VoterChanges {
     const image = this.#deps.image();
     const { voters, learners } = status.configuration;
     const { removed, returning, vacant = [] } = intentsOf(status.configuration);
-    // A former voter that was removed is not made a voter again. The exception is a live broker
-    // that was removed by a decommission, such as one that was later cancelled, and was never
-    // replaced.
+    // A node that was removed from the voters must not be promoted again. The exception is a live
+    // broker whose seat is still vacant, as when its decommission was cancelled.
     const isFit = (id: BrokerId): boolean =>
       image.brokers.has(id)
         ? isEligible(image, id) && (!removed.includes(id) || vacant.includes(id))

@@ -1,8 +1,8 @@
 /**
- * Schedules when the coordinators of a broker append their records. Each append costs a sync on
- * every replica, and messages between the brokers. So under load the coordinators append together,
- * once per round, and share that cost. A round ends when its appends are committed, or after
- * `roundMs`: a single caller never waits, and one slow partition delays the others only a little.
+ * Groups the log appends of a broker's coordinators into rounds, so that they share fsyncs and
+ * replication messages. The next round starts once the previous round's appends are committed, so
+ * an idle broker appends at once. It starts after `roundMs` at the latest, so that one slow
+ * partition cannot hold up the others.
  */
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 

@@ -42,10 +42,7 @@ export interface CoordinatorsOptions<Calls extends CallTable<Calls>, Notice> ext
   readonly segmentBytes: number;
   /** Further settings that the internal topic is created with. Default: none. */
   readonly topicConfig?: Readonly<Record<string, string>>;
-  /**
-   * Names to use in error messages, for example the feature `groups`, the key `group` and the
-   * setting `offsets.topic.replication.factor`.
-   */
+  /** The words for error messages. For the group coordinator, `feature` is "groups" and `key` is "group". */
   readonly names: {
     readonly feature: string;
     readonly key: string;
@@ -66,10 +63,7 @@ export interface LocatedCoordinator {
 }
 
 export interface LocalCallOptions {
-  /**
-   * Called as soon as the call has started. The caller can use `forget` to say that it no longer
-   * waits for the answer.
-   */
+  /** Called when the request is submitted, with a function that stops waiting for the coordinator's answer. */
   readonly onStart?: (forget: () => void) => void;
 }
 

@@ -168,9 +168,9 @@ export class Groups implements GroupHost {
   }
 
   /**
-   * Whether an OffsetFetch may concern a topic that was just undeleted, while this broker's
-   * metadata still shows it as deleted. A consumer can learn of the undeletion first, and must not
-   * be told that it has no committed offsets.
+   * Whether this broker must refresh its metadata before answering an OffsetFetch, because a
+   * deleted topic may just have been restored. With stale metadata, the broker would wrongly tell
+   * the consumer that it has no committed offsets in that topic.
    */
   #mayMissRestore({ topics = [] }: FetchOffsets): boolean {
     const { features, hiddenTopics, topicsByName } = this.#deps.image();

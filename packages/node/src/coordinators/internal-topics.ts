@@ -13,7 +13,7 @@ export interface InternalTopicsDeps {
 }
 
 export interface InternalTopic {
-  /** The topic's name, which must be a reserved one: see `controller/src/topic-commands.ts`. */
+  /** The topic's name. It must be reserved for internal topics in `controller/src/topic-commands.ts`. */
   readonly name: string;
   /**
    * The number of partitions. It can never change, because keys are assigned to partitions by hash.
@@ -24,7 +24,7 @@ export interface InternalTopic {
   readonly config: ReadonlyMap<string, string>;
 }
 
-/** The operations that all kinds of coordinators (for groups, transactions and so on) support. */
+/** Gives access to this broker's coordinators for one internal topic, such as `__consumer_offsets`. */
 export interface TopicCoordinators {
   readonly host: Pick<ShardHost<never, unknown, unknown>, 'flush' | 'adopt'>;
   readonly create: () => Promise<LiveTopic>;

@@ -1,9 +1,8 @@
 import type { Clock, Timers } from '@relevo/base/ports';
 
 /**
- * How long coordinators may spend on loading their state in each event-loop turn. Other work takes
- * 10 ms or more per turn after a failover, so shorter slices would keep the groups waiting several
- * times as long.
+ * How long a coordinator may replay its log before yielding to the event loop. After a failover,
+ * each yield costs 10 ms or more, so a much lower value would make loading several times slower.
  */
 const SLICE_MS = 20;
 /** How many records are loaded between two readings of the clock. */

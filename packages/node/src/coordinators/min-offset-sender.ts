@@ -29,10 +29,7 @@ import {
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
 
-/**
- * The interval between reports of minimum committed offsets. It is well below the time after which
- * a leader forgets a report.
- */
+/** How often leaders are sent the groups' minimum committed offsets. Reports expire, but only much later. */
 export const REPORT_INTERVAL_MS = 5_000;
 /**
  * The shorter delay of the next report after a group commits an offset below the reported minimum.
@@ -192,14 +189,14 @@ export class MinOffsetSender {
     this.#told = lowestOf(offsets);
     const { topicsById: after } = image();
     const floorsOf = ({ topicId, partitions }: WantedFloors): TopicFloors[] => {
-      // The cast is safe: an invalid id is just not found.
+      // The id needs no validation before the cast: a malformed id just finds no topic.
       const topic = before.get(topicId as Uuid);
       // Skip a topic that was deleted while the committed offsets were being collected. Its offsets
       // may be missing, which would wrongly tell the leader that no group reads it.
       if (topic === undefined || after.get(topic.id)?.name !== topic.name) return [];
       if (isOfShareGroups ? topic.internal : !names.has(topic.name)) return [];
       const lowest = this.#told.get(topic.name);
-      // Report -1 for a partition that no group reads, so that its retention need not wait for any.
+      // The offset -1 tells the leader that no group reads the partition, so retention may proceed.
       const floors = partitions.map((partition) => {
         const { offset = -1, group = '' } = lowest?.get(partition) ?? {};
         return partitionFloor({ partition, offset, group });

@@ -44,9 +44,9 @@ import type { ShardLogDeps } from './shard-log.ts';
 /** How long a coordinator's reply may wait for the replicas to commit its records. */
 const COMMIT_TIMEOUT_MS = 5_000;
 /**
- * How long a call waits for a coordinator that is loading its state, before it is refused. Most
- * loads are faster, while a refused client would back off for longer. The wait must be short,
- * because Kafka clients may use the same connection for other requests.
+ * How long a request waits for its coordinator to finish loading, before it is refused. Waiting is
+ * usually faster than the client's retry backoff. But it must be brief, because it blocks later
+ * requests on the same Kafka connection.
  */
 const LOAD_WAIT_MS = 500;
 /** The most calls, such as LeaveGroup, that are kept to run once the coordinator is ready. More are dropped. */
@@ -62,8 +62,9 @@ const TICK_EVERY_MS = 20;
  */
 const UNWRITTEN_TICK_MS = 1_000;
 /**
- * While disks are full, requests get the retriable COORDINATOR_NOT_AVAILABLE for this long, because
- * a failover or retention may still help. After that they get DISK_FULL.
+ * For this long after a replica's disk fills up, coordinator requests fail with
+ * COORDINATOR_NOT_AVAILABLE, as a failover or retention may soon solve the problem. Later requests
+ * fail with DISK_FULL.
  */
 const SHORTAGE_GRACE_MS = 10_000;
 /** State imported from a mirror's source is committed in batches of about this many bytes, or this many updates. */
@@ -103,12 +104,9 @@ export class RunningShard<Request, Response, Notice> {
   readonly #reportSizes: ReportSizes;
   readonly #events: ShardEvents<Notice>;
   readonly #batches: DecisionBatches;
-  /**
-   * Calls that are held back until the coordinator has loaded its state, and this broker is sure
-   * that the state is not stale.
-   */
+  /** Requests that wait until the coordinator has loaded its state and knows that the state is up to date. */
   readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
-  /** Requests that the coordinator could not handle yet, kept because clients never retry them (as LeaveGroup). */
+  /** Requests that clients never retry, such as LeaveGroup, saved to run when the coordinator is available again. */
   readonly #postponed: [Request, CallId][] = [];
   #isCatchingUp = false;
   /** The reply callbacks of the requests that the coordinator has accepted but not answered yet. */
@@ -130,17 +128,16 @@ export class RunningShard<Request, Response, Notice> {
   /** The number of appended batches that still wait for their commit. */
   #appends = 0;
   /**
-   * Whether the result of a call or timeout was dropped because its records could not be written.
-   * It may have changed state in memory, so the coordinator is reloaded once the partition is
-   * writable.
+   * Whether the coordinator has produced records that could not be written. Its state in memory may
+   * then differ from its log, so it is reloaded once the partition is writable again.
    */
   #hasDropped = false;
-  /** Whether the partition's replicas were short of disk space at the last call of `review`. */
+  /** Whether the coordinator's partition was short of disk space at the last periodic check. */
   #isShort = false;
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
   #nextTickMs = 0;
-  /** The last id given to a write that no client requested. It counts downwards, as client requests count upwards. */
+  /** The id of the latest internal write. These ids are negative, so they cannot clash with ids of client requests. */
   #lastCommit = 0;
 
   constructor(
@@ -231,8 +228,8 @@ export class RunningShard<Request, Response, Notice> {
    * refused. `answer` is called once, possibly before this method returns.
    */
   call(request: Request, id: CallId, answer: Answer<Response>): void {
-    // Replicas are short of disk space, and earlier records are still uncommitted. Refuse at once,
-    // because the reply would have to wait until those records are replicated.
+    // Fail fast if a full disk is blocking the replication of the coordinator's earlier records,
+    // because no reply can be sent until those records are committed.
     if (this.#isShort && this.#highWatermark < this.#nextOffset) {
       answer({ refusal: this.#unwritable() });
       return;
@@ -318,7 +315,8 @@ export class RunningShard<Request, Response, Notice> {
         if ('response' in outcome) resolve();
         else reject(new ApiError(outcome.refusal.code, outcome.refusal.message));
       });
-      // The cast is safe, because nobody reads this response.
+      // The response is only a placeholder: this method just waits for the commit, so the cast is
+      // safe.
       this.#decide(() => ({
         records,
         replies: [{ to, outcome: { response: undefined as Response } }],
@@ -453,14 +451,13 @@ export class RunningShard<Request, Response, Notice> {
   #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
     const { sessions, clock, partitions } = this.#deps;
     try {
-      // Group members' session timeouts are paused while this broker has lost contact with the
-      // controller. That holds even if this coordinator still works, as all coordinators share a
-      // clock.
+      // Read the clock for group members' session timeouts. All of this topic's coordinators on the
+      // broker share it, and it stands still while the broker has no contact with the controller.
       const monotonicMs = sessions.nowMs(partitions.hasLease());
       const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
-      // If the records of a tick (timeout check) could not be written, the coordinator must reload
-      // its state. Unlike a refused request, a tick has no caller who would retry it.
+      // The coordinator has handled timeouts, but could not write the resulting records. No client
+      // will retry that work, so mark the coordinator to be reloaded from its log.
       if (isTick && !isTaken) this.#hasDropped = true;
       if (this.#state === 'serving') this.#setTimer();
     } catch (error) {

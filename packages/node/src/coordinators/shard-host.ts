@@ -45,10 +45,7 @@ export interface ShardHostOptions<Request, Response, Notice> {
    * Creates the empty state machine for a partition. The leader epoch is the coordinator's epoch.
    */
   readonly newShard: (partition: number, leaderEpoch: number) => Shard<Request, Response, Notice>;
-  /**
-   * Under load, a coordinator's append waits up to this long, to be replicated together with those
-   * of the topic's other partitions. Useful for topics with many partitions. Default: 0.
-   */
+  /** How long a coordinator may delay an append to share an fsync with the other coordinators. Default: 0. */
   readonly appendRoundMs?: number;
   readonly notify?: (notice: Notice, partition: number) => void;
   /** Called after a coordinator has imported state that a mirror copied from another cluster. */
@@ -109,9 +106,8 @@ export class ShardHost<Request, Response, Notice> {
   }
 
   /**
-   * Sends a request to the shard of `partition`. `answer` is called once, possibly before this
-   * method returns, unless the caller first gives up by calling the returned function. `bytes` is
-   * the estimated memory of the request.
+   * Sends a request, which takes about `bytes` of memory, to the coordinator of `partition`.
+   * `answer` is called once, possibly synchronously. Returns a function that cancels that callback.
    */
   call(
     partition: number,
@@ -148,7 +144,7 @@ export class ShardHost<Request, Response, Notice> {
     );
   }
 
-  /** Imports mirrored state into a partition's coordinator. `check` runs before each write, and throws to abort. */
+  /** Imports state copied from another cluster into a coordinator. `check` may throw before each write to abort. */
   async adopt(partition: number, adoption: Adoption, check: () => void): Promise<void> {
     await this.#running(partition).adopt(adoption, check);
     this.#options.adopted?.();

@@ -58,7 +58,7 @@ export class AddressChange {
   /** The time by which DNS caches will have dropped this node's old IP address. */
   readonly #expiredMs: number;
   #isPending = false;
-  /** The metadata log index that this node must reach to be up to date; Infinity until the controller has said. */
+  /** The controller's committed metadata index, which this node must catch up to. Infinity until it is known. */
   #currentIndex = Infinity;
   /** The nodes that cannot reach this one. Undefined until they have been asked. */
   #missing: readonly number[] | undefined;
@@ -85,7 +85,7 @@ export class AddressChange {
       : `this node has a new IP address, and waits until ${who} can reach it at ${this.#address}`;
   }
 
-  /** Calls `register` when the broker should register with the controller: at once if its IP address is the same. */
+  /** Calls `register` to register this broker: at once, or after DNS has caught up if its IP address has changed. */
   start(register: () => void): void {
     const { ipAddresses, directory, disk } = this.#deps;
     if (ipAddresses === undefined || !hasHostName(this.#address)) return register();
@@ -133,8 +133,8 @@ export class AddressChange {
     if (this.#isOverdue()) return true;
     const { index, brokers } = this.#deps.image();
     if (index < this.#currentIndex) return false;
-    // Do not wait if the node's host name is new too: no DNS cache has it, and other nodes learn it
-    // only when this node registers.
+    // If the node's host name has changed too, no DNS cache can have a stale entry for it. So
+    // register at once, which is also how the other nodes learn the new name.
     const registered = brokers.get(this.#id)?.peerAddress;
     const isOnlyController = registered === undefined && this.#deps.quorum !== undefined;
     if (registered !== this.#address && !isOnlyController) return true;
@@ -155,8 +155,8 @@ export class AddressChange {
         // Ask the other nodes whether they can reach this node's new IP address. First wait for
         // up-to-date metadata, so that the list of nodes is complete.
         if (image().index >= this.#currentIndex) this.#missing = await reachability.whoCannotCall();
-        // Give up Raft leadership while some brokers cannot reach this node, or it would fence them
-        // as silent.
+        // Give up Raft leadership if some brokers cannot reach this node. As the active controller,
+        // it would miss their heartbeats and fence them.
         if (this.#missing?.length && quorum?.status().isLeader) await quorum.transferLeadership();
       } catch (error) {
         logger.debug('could not check who can reach this node', { error: messageOf(error) });

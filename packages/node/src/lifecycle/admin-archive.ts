@@ -1,4 +1,4 @@
-/** Forwards the calls about the archive to the active controller. All are safe to repeat, and some take minutes. */
+/** Forwards backup and restore requests to the active controller. All are safe to retry, and some take minutes. */
 import { ApiError } from '@relevo/base/errors';
 import type { Method, Ports } from '@relevo/base/ports';
 import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';

@@ -115,13 +115,14 @@ export interface AdminClientDeps extends Pick<Ports, 'crc32c'>, LocalHealthDeps 
 
 interface Claim {
   /**
-   * The resources, such as a topic's setting, that the admin request changes. They are checked for
-   * conflicting later changes. Empty if no check is needed, as for a read-only request.
+   * The resources that the admin request changes, such as `['topics', 'orders']`. The request fails
+   * if a newer request has already changed one of them. Empty if no such check is needed.
    */
   readonly about: readonly SubjectPath[];
   /**
-   * Identifies what an admin change is meant to do. Calls of one method with the same intent do not
-   * conflict, and may apply in any order. By default that holds only for identical requests.
+   * A label for the request's goal, such as "delete". Two calls of the same method with the same
+   * label do not conflict, so they may apply in either order. Without a label, they must be
+   * identical for that.
    */
   readonly intent?: string;
   /** Whether the change is cheap enough to be sent to the controller in a batch with others of the same request. */
@@ -277,8 +278,9 @@ export class ControllerAdminClient {
 
   /** Changes a mirror. Returns an index of the metadata log that includes the change. */
   async alterMirror(change: MirrorChange): Promise<number> {
-    // Updates of a mirror's failover point (`moment`) skip the usual check for delayed requests.
-    // They carry a version number, so the controller refuses an outdated one anyway.
+    // A change of kind `moment` updates the offsets from which a mirror would fail over. It needs
+    // no optimistic lock: it has a version number, by which the controller refuses outdated
+    // updates.
     const claim =
       change.change.case === 'moment'
         ? NO_CLAIM
@@ -386,9 +388,9 @@ export class ControllerAdminClient {
   }
 
   /**
-   * Sends a call to the controller, with an optimistic lock on the resources in `about`, if any.
-   * Errors are passed on unchanged. Use `#call` instead if a retry could fail just because an
-   * earlier attempt has succeeded.
+   * Sends a request to the controller, with an optimistic lock on the resources that it changes. If
+   * a response is lost, the retry may fail with an error such as TOPIC_ALREADY_EXISTS. This method
+   * throws that error as it is, while `#call` reports the outcome as unknown.
    */
   async #send<Request, Response>(
     method: Method<Request, Response, 'unary'>,
@@ -409,10 +411,11 @@ export class ControllerAdminClient {
       isSmall &&
       bytes.length <= BATCHED_BYTES_MAX &&
       levelOf(this.#deps.image().features, METADATA_VERSION) >= CHANGE_BATCHES_LEVEL;
-    // The controller numbers all admin changes, and reports a conflict if the same resource has a
-    // change numbered above `after`. If that change is older than this request, retry with a higher
-    // `after`. Starting at 0 costs a round trip on purpose: it gives this broker time to notice
-    // that the client has already cancelled the request.
+    // The controller numbers all admin changes. It refuses this request if one of its resources was
+    // last changed with a number above `after`. If that other change came before this request
+    // arrived, it is harmless, so retry with a higher `after`. Starting at 0 can cost an extra
+    // round trip. That is intended: it gives this broker time to notice if the client has cancelled
+    // the request.
     for (let after = 0; ;) {
       const attempt = { ...change, after };
       const answer = await (isBatched
@@ -455,9 +458,9 @@ export class ControllerAdminClient {
 const claimOfNode = (id: number): Claim => ({ about: [['nodes', id]] });
 
 /**
- * The error for a delayed admin change whose resource a later request has changed first.
- * REQUEST_TIMED_OUT makes a client retry if it is still waiting, and tells it that an earlier
- * attempt may have been carried out.
+ * The error for an admin request that was delayed until a newer one had changed the same resource.
+ * Its code, REQUEST_TIMED_OUT, is retriable, and leaves open whether an earlier attempt took
+ * effect.
  */
 const overtaken = (): ApiError =>
   new ApiError(

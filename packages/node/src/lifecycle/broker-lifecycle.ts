@@ -55,30 +55,21 @@ import type { BrokerLifecycleOptions } from './lifecycle-options.ts';
 
 /** The interval between warnings that no controller can be found. */
 const WAITING_LINE_MS = 5000;
-/**
- * The delay of the first warning that no controller can be found. A cluster that starts all nodes
- * at once needs about this long.
- */
+/** How long a broker looks for a controller before it logs a warning. A normal cluster start takes about this long. */
 const FIRST_WAITING_LINE_MS = 2000;
 /**
- * How many session timeouts a broker retries its registration while the controller still has a
- * session with an earlier process of the same broker id.
+ * After DUPLICATE_BROKER_REGISTRATION, a broker retries for this many session timeouts, because the
+ * session of its own previous process may not have expired yet.
  */
 const PREDECESSOR_SESSIONS = 3;
-/**
- * After sending a heartbeat that the controller confirms, a broker cannot be fenced for at least
- * this fraction of the session timeout.
- */
+/** The controller never fences a broker within this fraction of the session timeout after a confirmed heartbeat. */
 export const CERTAIN_PART: number = 1 / SILENT_PART;
 /**
  * An overloaded broker extends its lease, the time for which it may serve clients without a
  * heartbeat reply. The lease never exceeds this many session timeouts.
  */
 const LEASE_SESSIONS_MAX = 8;
-/**
- * Shortens the time for which a broker is certain not to be fenced, because the clocks of nodes run
- * at different rates.
- */
+/** A safety factor for clock drift, applied to how long a heartbeat proves that this broker is not fenced. */
 const CLOCK_MARGIN = 0.95;
 /** Errors of the broker's registration that a retry cannot fix. */
 const FATAL: readonly ErrorCode[] = [
@@ -135,8 +126,8 @@ interface Session {
 type State = 'idle' | 'registering' | 'inSession' | 'failed' | 'stopped';
 
 /**
- * How a controlled shutdown has ended. `unanswered` means that no controller is left, as happens to
- * the last brokers of a cluster that stops.
+ * How a controlled shutdown has ended: the controller has allowed the broker to exit (`released`),
+ * time has run out, or no controller has answered, as when the whole cluster is stopping.
  */
 export type ShutdownOutcome = 'released' | 'timedOut' | 'unanswered';
 
@@ -232,28 +223,23 @@ export class BrokerLifecycle {
     const informed = this.#lastInformed();
     if (this.fenced || informed === undefined) return false;
     const { atMs, wallMs } = informed;
-    // A recent heartbeat normally shows that this broker is still in its ISRs. That does not hold
-    // if it reported a bad disk or a shutdown, because the controller then removes the broker at
-    // once.
+    // A broker that has reported a bad disk or asked to shut down may be removed from the ISRs at
+    // any moment, however recent its last heartbeat is.
     if (atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
 
   /**
-   * Returns the send time of the latest confirmed heartbeat. Each reply names the controller's
-   * metadata index, and a heartbeat counts only once this broker's metadata has caught up with that
-   * index.
+   * Returns when this broker sent its latest confirmed heartbeat. If the broker has not yet applied
+   * the metadata that the controller had when it replied, an earlier heartbeat's time is returned.
    */
   #lastInformed(): Sending | undefined {
     const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
     return isApplied ? this.#counted : this.#informed;
   }
 
-  /**
-   * Whether this broker knows of all leader elections up to the controller's latest heartbeat
-   * reply, and that reply is so recent that the broker cannot have been fenced since.
-   */
+  /** Whether this broker is surely unfenced, and has all metadata that the controller had at its last reply. */
   get knowsElections(): boolean {
     return this.certain && this.#deps.publisher.image().index >= this.#controllerIndex;
   }
@@ -286,10 +272,7 @@ export class BrokerLifecycle {
     return () => this.#listeners.delete(listener);
   }
 
-  /**
-   * Resolves at the first registration. Retries until a controller is found, however long that
-   * takes.
-   */
+  /** Registers the broker with the active controller, retrying indefinitely. Resolves once it is registered. */
   start(): Promise<void> {
     const { publisher } = this.#deps;
     this.#unsubscribe.push(
@@ -576,8 +559,8 @@ export class BrokerLifecycle {
       this.#attempts = 0;
       this.#waitingSinceMs = undefined;
       this.#deps.client.worked(session.channel);
-      // Send another heartbeat at once. Only a heartbeat that acknowledges a reply of the
-      // controller renews the broker's lease, and the first one on a stream cannot do that.
+      // Send a second heartbeat at once. A heartbeat renews the session only if it acknowledges an
+      // earlier reply of the controller, so the first heartbeat on this stream has not renewed it.
       this.#heartbeatNow();
     }
     const sentMs = session.sent.get(reply.answers)?.atMs;
@@ -671,9 +654,10 @@ export class BrokerLifecycle {
       this.#heartbeatNow();
       return;
     }
-    // A request that changes users, ACLs or quotas waits until every broker's heartbeat shows that
-    // it has applied the change. So send a heartbeat now. Skip that if many are unconfirmed: only a
-    // limited number can be tracked, and the regular ones are needed to keep the session alive.
+    // If users, ACLs or quotas have changed, send an extra heartbeat: the admin request waits until
+    // all brokers have reported applying the change. Skip it if many heartbeats are unconfirmed,
+    // since only `UNCOUNTED_MAX` are tracked, and a reply to an untracked one does not renew the
+    // lease.
     const hasRoom = (this.#session?.sent.size ?? Infinity) < UNCOUNTED_MAX / 4;
     if (hasRoom && image.appliedChanges.at(-1) !== this.#reportedChange) this.#heartbeatNow();
     for (const broker of image.brokers.values()) {

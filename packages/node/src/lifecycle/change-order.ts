@@ -1,19 +1,19 @@
 /**
- * Keeps a delayed admin request from undoing a later change of the same resource (invariant K9).
- * The request may go ahead if the other change came first: this broker knew of it when the request
- * arrived, or learned of it a moment later, since a broker's metadata always lags a little.
+ * Decides whether an admin request is newer than another change of the same resource. An older
+ * request is refused, so that it cannot undo that change (invariant K9). The request counts as
+ * newer if this broker knew of the change when the request arrived, or just afterwards, as its
+ * metadata lags.
  *
- * A request may have waited unread in a socket while the process was frozen. So its arrival is
- * dated back by two ticks of a periodic timer, which covers any such freeze.
+ * If the process was frozen, the request may have waited unread in a socket. So its arrival time is
+ * taken to be the second-last tick of a periodic timer, which lies before any such freeze.
  */
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 
 const TICK_MS = 100;
 /**
- * The broker regularly samples the sequence number of the latest admin change, to tell later
- * whether a change came before or after a given request. It keeps this many samples. A request that
- * is older than all samples is refused if it conflicts with any change.
+ * On each timer tick, the broker notes the sequence number of the cluster's latest admin change, so
+ * that it can tell later when a change happened. It remembers this many ticks.
  */
 const TICKS_KEPT = 1200;
 /**
@@ -78,9 +78,8 @@ export class ChangeOrder {
     // Refuse a request that its client has given up on. The network may have delayed it for any
     // length of time, so it could be older than the conflicting change.
     if (isAbandoned) return false;
-    // Allow the request if this broker had itself completed the conflicting change before reading
-    // the request. So a client that changes one resource twice in a row is not refused after a
-    // stall.
+    // If this broker had itself completed the other change before it read this request, the request
+    // is the newer of the two, so allow it.
     const forwarded = this.#forwarded.get(sequence);
     if ((forwarded?.atMs ?? Infinity) <= atMs) return true;
     // Allow a request that was queued behind the conflicting admin change on the same connection:

@@ -9,8 +9,9 @@ import { quotaKey } from '@relevo/controller/parts/security';
 import type { SecurityChange } from '@relevo/controller/parts/security';
 
 /**
- * Returns the resource paths that are checked for conflicts with a change of settings: one path per
- * setting. If the change names no setting, the one path covers all settings of `owner`.
+ * Returns the optimistic-lock keys for changing settings, such as `['settings', 'topic', 'orders',
+ * 'retention.ms']`. A change that names no setting locks all settings of its topic, group or
+ * broker.
  */
 export function settingPaths(
   owner: SubjectPath,
@@ -27,10 +28,9 @@ export function settingPaths(
 export type SearchedPrincipals = readonly (string | null)[];
 
 /**
- * Returns the resource paths that are checked for conflicts with a change of users, ACLs or quotas.
- * Deleting an ACL covers all ACLs of its principal, so that an earlier but delayed grant cannot
- * take effect afterwards. That holds even if nothing was deleted: `searched` then has the
- * principals.
+ * Returns the optimistic-lock keys for changing users, ACLs or quotas. Deleting an ACL locks all
+ * ACLs of its principal, so that a delayed older request cannot grant access afterwards. If a
+ * deletion matched nothing, the principals in its filters (`searched`) are still locked.
  */
 export const securityPaths = (
   records: readonly SecurityChange[],

@@ -187,7 +187,7 @@ export class ControllerClient {
     );
   }
 
-  /** Proposes in-sync sets; each partition has its own result. */
+  /** Asks the controller to change the ISRs of partitions. Each partition gets its own result. */
   alterPartitions(
     request: AlterPartitionsRequest,
     options: { readonly deadlineMs: number } = this.#defaultDeadline(),
@@ -226,7 +226,7 @@ export class ControllerClient {
   }
 }
 
-/** An attempt failed because of the controller that was asked, not because of the request. */
+/** The called controller was unreachable or not active, so the same request may succeed at another controller. */
 export class TryAnotherController extends Error {
   override readonly name = 'TryAnotherController';
   /** Whether the next attempt needs no backoff, because the error has redirected to another controller. */

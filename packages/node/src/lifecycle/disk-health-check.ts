@@ -53,8 +53,8 @@ export class DiskHealthCheck {
   }
 
   /**
-   * Returns the duration of an fsync in ms, for heartbeats, or -1 if fsyncs fail or the directory
-   * is gone. Starts a new check if one is due.
+   * Returns how long the latest fsync took, or has taken so far, in ms. Returns -1 if an fsync has
+   * failed or the data directory is gone. Also starts a test fsync if there was no recent one.
    */
   syncMs(): number {
     if (this.#failed || this.#isGone()) return -1;

@@ -12,10 +12,7 @@ import type { Ports } from '@relevo/base/ports';
  * `cluster.round.trip.ms`. Load delays only some heartbeats, while network distance delays all.
  */
 const LATE_FOR_MS = 10_000;
-/**
- * How many heartbeats in a row must be confirmed late before the node warns that round trips exceed
- * `cluster.round.trip.ms`. Two late heartbeats with an outage between them prove nothing.
- */
+/** How many heartbeats in a row must get slow replies before the node warns of high network latency. */
 const LATE_COUNT_MIN = 20;
 /**
  * The processing time that the nodes may add to a heartbeat's confirmation before it counts as

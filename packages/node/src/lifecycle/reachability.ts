@@ -12,7 +12,7 @@ import type { NodeConfig } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
 
 const CALL_BACK_MS = 1500;
-/** Timeout for asking another node to connect back to this one. It includes that node's own timeout. */
+/** Timeout for asking another node to test a connection to this one. It must exceed the timeout of that test. */
 const ANSWER_MS = 2 * CALL_BACK_MS;
 
 export interface ReachabilityDeps extends DistanceDeps, Pick<Ports, 'transport'> {

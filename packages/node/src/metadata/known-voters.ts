@@ -1,10 +1,10 @@
 /**
- * Where the controllers are, as far as this node knows. The truth is the configuration of the
- * quorum: a controller learns it from its own log, a broker from the controller that it follows.
- * It is stored in `DATA/controllers`, so the settings only matter until the first contact.
+ * Tracks the addresses of the quorum's voters. A controller learns them from its Raft log, and a
+ * broker from the controller that sends it metadata. They are saved in the file `controllers` in
+ * the data directory.
  *
- * A node without an active controller asks all nodes that it has heard of for the voters. Their
- * answers may be outdated, so they are only tried, and never stored.
+ * If the node cannot find an active controller, it asks all nodes that it knows who the voters are.
+ * Their answers may be outdated, so it tries those addresses, but does not save them.
  */
 import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { ApiError, messageOf } from '@relevo/base/errors';
@@ -74,10 +74,7 @@ export class KnownVoters {
     this.#others = stored('other');
   }
 
-  /**
-   * The known voters. On a node without `controller.quorum.voters`, the list is empty until it has
-   * joined.
-   */
+  /** Returns the known quorum voters. Without `controller.quorum.voters`, a new node knows none until it joins. */
   voters(): readonly Voter[] {
     return this.#members.voters;
   }

@@ -7,7 +7,7 @@
 import { MetadataFollower } from './metadata-follower.ts';
 import type { MetadataFollowerDeps, MetadataFollowerOptions } from './metadata-follower.ts';
 
-/** If a local Raft log write takes this long, the node fetches metadata straight from the active controller. */
+/** Once a write to the local Raft log has hung this long, the node gets metadata from the controller instead. */
 const SLOW_WRITE_MS = 250;
 
 type Deps = Omit<MetadataFollowerDeps, 'known'>;

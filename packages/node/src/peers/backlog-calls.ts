@@ -5,10 +5,7 @@ import type { Route } from '@relevo/base/ports';
 import { BacklogsService, backlog } from '@relevo/rpc/gen/cluster/backlog';
 import type { Connections } from './connections.ts';
 
-/**
- * Timeout for a leader's answer, after which its partitions are missing from the result. It is
- * short because the caller waits for the slowest leader.
- */
+/** Timeout for asking a leader for its offsets. It is short, since one slow leader delays the whole lag report. */
 const DEADLINE_MS = 2_000;
 
 export interface BacklogPosition {
@@ -28,7 +25,7 @@ export interface Backlog extends Omit<BacklogPosition, 'withKey'> {
   /** The timestamp of the first record at or after the requested offset. */
   readonly timestampMs?: number | undefined;
   readonly key?: Uint8Array | undefined;
-  /** If set, the log has no record that consumers can see from the requested offset up to this offset. */
+  /** If set, the offsets from the requested one up to this one hold no records that a consumer would receive. */
   readonly emptyTo?: number | undefined;
   /** The offset of the first record at or after the requested offset. Set only if the request asked for its key. */
   readonly recordOffset?: number | undefined;

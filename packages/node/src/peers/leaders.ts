@@ -52,9 +52,9 @@ export interface LeaderAppend extends Address {
 export interface Fence {
   readonly writers: readonly (readonly [id: string, epoch: number])[];
   /**
-   * The fencing token from the partition leader's last response, or empty if there is none yet. The
-   * leader refuses the batch if the token is outdated. If undefined, the batch skips these checks,
-   * but its epochs still fence older connections.
+   * The fencing token that the partition leader last returned, or empty if there is none yet. The
+   * leader refuses the batch if this token or an epoch in `writers` is outdated. If the field is
+   * undefined, the leader checks neither, and only records the epochs.
    */
   readonly guard?: string;
 }

@@ -1,7 +1,7 @@
 /**
- * Requests of one kind to other brokers, over one stream to each. They arrive in the order in which
- * they were sent, and are answered in any order. When a stream ends, its unanswered requests fail
- * with NoAnswer, and the next request opens a new one. Nothing is repeated.
+ * Sends requests to other brokers over one stream per broker, and matches the responses to them.
+ * Requests arrive in order, but may be answered in any order. If a stream ends, its pending
+ * requests fail with NoAnswer and are not retried. The next request opens a new stream.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -26,8 +26,8 @@ export interface LinkOptions<Request, Response> {
    */
   readonly cancellation?: (id: number) => Request;
   /**
-   * Turns off the limit on the bytes queued for a broker. Set it if the receiver may pause the
-   * stream, and the callers already limit how much they send. Default: false.
+   * Set this if the senders limit their own bytes in flight. Requests then no longer fail when too
+   * many bytes are queued, as happens while the receiving broker pauses the stream. Default: false.
    */
   readonly hasBackPressure?: boolean;
   /** Called when the other broker sends a message that is not a response to any request (its id is 0). */

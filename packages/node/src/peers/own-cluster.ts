@@ -1,6 +1,6 @@
 /**
- * Keeps calls inside their cluster. A stopped node's IP address may go to a node of another cluster
- * while DNS still gives it. So callers name the cluster that they mean, and other clusters refuse.
+ * Refuses calls that reach the wrong cluster. That can happen if DNS still has a stopped node's IP
+ * address, and a node of another cluster now uses it. So each call carries the expected cluster id.
  */
 import { nodeName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -28,7 +28,10 @@ export const expectingNodes = (
   probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
 });
 
-/** Refuses calls meant for another cluster. This precedes the login, since clients never retry a failed login. */
+/**
+ * Wraps a route to refuse calls meant for another cluster, with a retriable error. The check runs
+ * before authentication, which would fail with an error that clients do not retry.
+ */
 export function onlyForCluster(route: Route, clusterId: string, nodeId: number): Route {
   const own = encodeURIComponent(clusterId);
   return {

@@ -13,8 +13,9 @@ import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 
 /**
- * The only methods that tell a client that the broker's data was replaced by an older copy. Other
- * methods return a retriable error, so that the client handles this fatal error in a single place.
+ * Only these methods return OLDER_DATA_DIRECTORY, which tells a client that the cluster's disks
+ * were rolled back. Others return a retriable error, so that the client handles that case in one
+ * place.
  */
 const TELLING_PATHS = new Set([
   MetadataService.watchMetadata.path,
@@ -27,8 +28,8 @@ export interface SeenStartsDeps {
 }
 
 export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStartsDeps): Route {
-  // Never refuse a login. Even if this broker's data was replaced by an older copy, the client must
-  // log in before a metadata request can tell it so.
+  // Exempt logins from the check for a rolled-back data directory. Clients learn of a rollback from
+  // a metadata request, and must log in before they can send one.
   if (route.method.path === LoginService.authenticate.path) return route;
   const { directoryId, incarnations } = directory;
   return {
@@ -36,9 +37,9 @@ export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStart
     admit: (context) => {
       const seen = incarnationAmong(context.seenStarts ?? '', directoryId);
       if (!isOlderCopy(incarnations, seen)) return route.admit?.(context) ?? context;
-      // This broker's data is older than what the client has seen. That is fatal for the client
-      // only if the whole cluster was rolled back. It was if this broker could register, because an
-      // up-to-date controller would have refused it.
+      // This broker's disk was rolled back to before a state that the client has seen. The client
+      // must give up only if the whole cluster was rolled back. A successful registration of this
+      // broker shows that, because a controller with current data would have refused the broker.
       const isRegistered = [...image().brokers.values()].some(
         ({ incarnationId }) => incarnationId === incarnations.at(-1),
       );

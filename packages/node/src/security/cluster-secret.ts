@@ -10,10 +10,7 @@ import { markedEncoding, savedText, unmarkedUtf16 } from '@relevo/base/saved-tex
 const SECRET_LENGTH_MIN = 32;
 const SECRET_LENGTH_MAX = 1024;
 const SECRETS_MAX = 2;
-/**
- * The permission bits that a secret file must not have. The group may read, which Kubernetes'
- * `fsGroup` always allows.
- */
+/** The permission bits forbidden on a secret file. Group read is allowed, because Kubernetes' `fsGroup` sets it. */
 const MODE_OF_OTHERS = 0o037;
 
 /** Why a secret cannot be used. The message never contains the secret. */
@@ -22,8 +19,8 @@ export class SecretError extends Error {
 }
 
 /**
- * Parses the bytes of a secret file. UTF-8 is tried first even if the file looks like UTF-16,
- * because nodes that are already running have read it as UTF-8, and all must get the same secret.
+ * Parses a secret file. It is read as UTF-8 if possible, even if it looks like UTF-16: running
+ * nodes have already read it that way, and all nodes must derive the same secret.
  */
 export function secretsIn(
   bytes: Uint8Array,
@@ -46,8 +43,8 @@ export function secretsIn(
 }
 
 /**
- * Parses the text of a secret file: one secret per line; empty lines and lines starting with # are
- * ignored. At most two secrets are allowed, unless `hasHistory` is set.
+ * Parses a secret file: one secret per line, ignoring empty lines and # comments. It may have at
+ * most two secrets, unless `hasHistory` is set, as for the file that keeps the keys of old backups.
  */
 export function secretsOf(
   text: string,

@@ -355,9 +355,9 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   }
 
   /**
-   * Logs and returns the error for a called node that does not serve the authenticated method. The
-   * message gives two possible causes, which look the same from here: the node lacks the role for
-   * this call, or it has no cluster secret.
+   * Logs and returns the error for a node that has answered the authentication handshake with
+   * UNIMPLEMENTED. Either it lacks the role (broker or controller) for this call, or it has no
+   * cluster secret.
    */
   #unserved(): RpcError {
     const { address } = this.#channel;

@@ -105,10 +105,7 @@ export class MemberRoutes {
     this.#options = options;
   }
 
-  /**
-   * Returns the routes with those of the cluster's internal services behind the authentication
-   * handshake.
-   */
+  /** Adds the authentication handshake to the routes that other nodes call. Client routes are returned unchanged. */
   guard(routes: readonly Route[]): readonly Route[] {
     return routes.flatMap((each) =>
       each.method.audience === 'client' ? [each] : [this.#proven(each), this.#unproven(each)],

@@ -113,7 +113,10 @@ export class Members {
     return this.#routes.guard([...routes, ping]);
   }
 
-  /** Starts polling the other nodes if `required` is `auto`. */
+  /**
+   * Warns if nodes need not authenticate. In the mode `auto`, also starts polling whether all nodes
+   * have the secret.
+   */
   start(): void {
     if (this.#required) return;
     const until = this.#mode === 'auto' ? ' until all nodes authenticate' : '';

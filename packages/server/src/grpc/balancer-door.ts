@@ -1,4 +1,4 @@
-/** The Balancer service of gRPC clients. */
+/** Handlers for the gRPC service `Balancer`, which rebalances replicas and decommissions brokers. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { BalancerService as methods } from '@relevo/rpc/gen/client/moves';

@@ -32,7 +32,7 @@ import { grpcCaller } from './grpc-caller.ts';
 import { readEndOf } from './isolation.ts';
 import { receivable } from './receive-limits.ts';
 
-/** Concurrent requests on a stream. At this limit the stream is paused. */
+/** Limit for the unanswered fetches on one stream. At the limit, the broker stops reading from the stream. */
 export const FETCHES_PER_STREAM_MAX = 16;
 
 const DELETE_TIMEOUT_MS = 30_000;
@@ -131,7 +131,11 @@ export class FetchDoor {
     };
   }
 
-  /** Lists the id of each broker's latest start. Clients send these back, which reveals rolled-back disks. */
+  /**
+   * Lists the unique id that each broker got at its latest start. Clients send these ids with later
+   * calls. A broker that does not know its id can then tell that its disk was replaced by an older
+   * copy.
+   */
   #starts(caller: Caller): string {
     const brokers = this.#deps.topics.brokers(caller);
     return brokers.map(({ start }) => start).join(' ');

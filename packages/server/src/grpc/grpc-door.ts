@@ -47,7 +47,7 @@ export function metadataOverGrpc(
   };
 }
 
-/** Produce and fetch services, with batches or plain records, on brokers. */
+/** Creates a broker's gRPC services for producing and fetching, both as encoded batches and as single records. */
 export function recordsOverGrpc(
   deps: ProduceDoorDeps & FetchDoorDeps & { readonly relay: Relay },
 ): Component {

@@ -23,7 +23,7 @@ import { grpcCaller } from './grpc-caller.ts';
 import { LoginDoor } from './login-door.ts';
 import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
 
-/** The longest wait for a byte quota. A call that would have to wait longer is refused. */
+/** A call that would be throttled for longer than this by a byte-rate quota is refused instead. */
 const QUOTA_WAIT_MAX_MS = 10_000;
 /** The only gRPC methods that are allowed while a new cluster waits to be restored from a backup. */
 const BEFORE_RESTORE: readonly RegExp[] = [

@@ -23,8 +23,8 @@ import { grpcCaller } from './grpc-caller.ts';
 
 const TICKET = 'Ticket ';
 /**
- * Limit for concurrent SASL exchanges. Above it the oldest is ended, so that unauthenticated
- * clients cannot use up `max.calls`.
+ * Limit for SASL logins in progress. Above it the oldest is aborted, so that unauthenticated
+ * clients cannot use up the broker's limit on concurrent calls (`max.calls`).
  */
 const EXCHANGES_MAX = 1000;
 
@@ -63,8 +63,8 @@ export class LoginDoor {
       return this.#deps.logins.withHeader(this.#applicant(context), authorization);
     const ticket = this.#tickets.get(authorization);
     if (ticket?.origin === origin) return ticket.login;
-    // The ticket is not valid on this connection. The error is retriable, as the client may just
-    // have reconnected.
+    // The login ticket has ended, or was issued on another connection. The client may simply have
+    // reconnected, so fail with a retriable error that makes it log in again.
     throw new ApiError(
       'LOGIN_UNAVAILABLE',
       'the login has ended, or was made on another connection: log in again. ' +

@@ -1,4 +1,4 @@
-/** The Security service of gRPC clients. */
+/** Handlers for the gRPC service `Security`, which manages users, ACLs, roles and quotas. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { SecurityService as methods, passwordHash } from '@relevo/rpc/gen/client/security';

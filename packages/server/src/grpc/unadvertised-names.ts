@@ -7,7 +7,7 @@ import { hasHostName, kubernetesDomainOf } from '@relevo/base/host-port';
 import type { Logger, CallContext } from '@relevo/base/ports';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 
-/** Limit of remembered names, so that made-up names cannot fill the memory or the log. */
+/** At most this many unadvertised host names are logged, so clients cannot flood the log with made-up names. */
 const NAMES_MAX = 64;
 /** Matches loopback addresses, which mean a different host for each client. */
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\]):\d+$/i;
@@ -22,7 +22,7 @@ export class UnadvertisedNames {
     this.#advertised = advertised;
   }
 
-  /** Logs the name that a client dialed, if not advertised. Call it for each metadata request. */
+  /** Logs a hint if a client's metadata request came through an address that this node does not advertise. */
   reached({ authority, listener }: CallContext): void {
     const advertised = this.#advertised.find((own) => own.listener === listener)?.address;
     if (advertised === undefined || authority === '' || authority === advertised) return;
@@ -63,7 +63,7 @@ export class UnadvertisedNames {
   }
 }
 
-/** Whether the address `name` looks like a Kubernetes Service in the same namespace as the address `pod`. */
+/** Whether the address that a client dialed (`name`) looks like a Kubernetes Service in this pod's namespace. */
 function isServiceBeside(pod: string, name: string): boolean {
   const domain = kubernetesDomainOf(pod)?.split('.');
   if (domain === undefined || !hasHostName(name)) return false;

@@ -69,15 +69,15 @@ interface Watched {
 }
 
 /**
- * Limit for the read rights that are remembered per session, to be checked again when ACLs change.
- * The loss of a right beyond this limit is noticed only at its next use.
+ * The broker remembers up to this many resources that a client's session has read, and ends the
+ * session if an ACL change revokes one. For further resources, only the next read is refused.
  */
 const READS_MAX = 10_000;
 
 /**
- * The internal caller for work that a broker has authorized already, for any number of clients. It
- * passes every ACL check. Clients cannot pose as it: it is compared by object identity, and the
- * code for client protocols cannot import it.
+ * A caller that passes every ACL check. The broker uses it for work that it has already authorized,
+ * such as one fetch on behalf of many clients. It is compared with `===`, so no client can pose as
+ * it.
  */
 export const CLUSTER: Caller = {
   principal: ANONYMOUS,
@@ -113,9 +113,9 @@ export class Access {
   }
 
   /**
-   * Whether a cluster-level ACL allows the operation, so that no ACL on the topic or group is
-   * needed. This can be false even with `acl.mode=learn`, which only logs denials. The check of the
-   * topic or group then follows, so the log suggests that narrower ACL.
+   * Whether a cluster-level ACL allows the operation, so that no topic or group ACL is needed. It
+   * gives the true answer even with `acl.mode=learn`, which logs missing ACLs instead of denying
+   * access. That way the topic or group is checked next, and its missing ACL is logged.
    */
   holdsOnCluster(caller: Caller, operation: Operation): boolean {
     return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
@@ -191,7 +191,7 @@ export class Access {
     return refusalOf(operation, type, name);
   }
 
-  /** Throws unless the caller may do the operation. For requests that fail as a whole. */
+  /** Throws an authorization error unless the caller may do the operation on the resource. */
   check(caller: Caller, operation: Operation, type: ResourceType, name = ''): void {
     const refusal = this.refusal(caller, operation, type, name);
     if (refusal !== undefined) throw refusal;
@@ -221,8 +221,9 @@ export class Access {
   }
 
   /**
-   * Calls `onLost` when a session loses a read right that it has used. The session is recognised by
-   * the identity of its `principal` object. Returns a function that stops watching.
+   * Calls `onLost` if a client loses read access to a resource that its session has read. All
+   * requests of the session must use this same `principal` object. Returns a function that stops
+   * watching.
    */
   watch(principal: Principal, onLost: Watched['onLost']): () => void {
     this.#watched.set(principal, { reads: new Map(), onLost });
@@ -260,8 +261,8 @@ export class Access {
 
 export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
   const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
-  // Getting a producer id needs either IdempotentWrite on the cluster or Write on a topic. The
-  // message names the latter, which the producer needs anyway to send records.
+  // InitProducerId needs IdempotentWrite on the cluster, or Write on any topic. Tell the user to
+  // get Write, because a producer needs that anyway.
   const right =
     operation === 'initProducer'
       ? '"write" on a topic'

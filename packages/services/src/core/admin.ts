@@ -66,7 +66,7 @@ const REQUEST_REPLICAS_MAX = 200_000;
 
 export interface NamedVoter {
   readonly nodeId: number;
-  /** The id of the voter's data directory. If it is empty, any directory matches. */
+  /** The id that the voter's data directory must have. If empty, the directory is not checked. */
   readonly directoryId: string;
   /** The cluster that the request is meant for. If it is undefined, it is not checked. */
   readonly clusterId?: string | undefined;
@@ -315,8 +315,8 @@ export class Admin {
     const config = (): LiveTopic['config'] => image().topicsByName.get(topic)?.config ?? new Map();
     const warnings = (): string[] =>
       settingWarnings(config(), change, defaults.topic, this.#hasStore);
-    // Before warning that a setting has no effect, let this broker's metadata catch up: an earlier
-    // change that it has not seen yet may give the setting an effect.
+    // Whether a setting has an effect can depend on the topic's other settings, which may just have
+    // changed. So let this broker's metadata catch up before warning that a setting has no effect.
     if (warnings().length > 0)
       await this.untilImage(() => [...change.set.keys()].every((name) => config().has(name)));
     return warnings();
@@ -371,7 +371,7 @@ export class Admin {
       if (!(error instanceof ApiError) || error.code !== 'REQUEST_TIMED_OUT') throw error;
       return this.#lastKnownCluster();
     });
-    // Addresses are filled in here, because the controller does not know the caller's listener.
+    // Give each broker's address for the client's listener, which the controller does not know.
     const brokers = cluster.brokers.map((described) => {
       const broker = image().brokers.get(brokerId(described.id));
       return broker ? { ...described, address: addressOn(broker, caller.listener) } : described;
@@ -415,7 +415,7 @@ export class Admin {
     );
   }
 
-  /** Forgets a broker. Refused while it runs or has replicas. */
+  /** Removes a broker from the cluster metadata. Rejects if that broker is still running or has replicas. */
   async unregisterBroker(caller: Caller, id: number): Promise<void> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     if (!Number.isInteger(id) || id < 0) {
@@ -433,8 +433,7 @@ export class Admin {
   /** Promotes a node from observer to voter in the controller quorum. */
   async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
     this.#checkVoterChange(caller, voter);
-    // Just after this node has started, its metadata may still show an outdated feature level.
-    // Catch up before refusing the request because of that level.
+    // If `metadata.version` seems too low for adding voters, refresh the metadata: it may be stale.
     if (!hasObservers(this.#deps.image())) await this.#deps.untilCurrent();
     // Check `metadata.version` before forwarding, because an older controller lacks this RPC.
     checkAddsVoters(this.#deps.image());
@@ -478,8 +477,8 @@ export class Admin {
   }
 
   /**
-   * Rejects for a missing topic if ACLs apply to the caller. The controller's own error would
-   * suggest similar names, which may be hidden from the caller.
+   * If the caller is subject to ACLs, rejects if the topic does not exist. This is not left to the
+   * controller, whose error suggests similar topic names that the caller may not be allowed to see.
    */
   async #checkExists(caller: Caller, name: string): Promise<void> {
     const { access, image, untilCurrent } = this.#deps;
@@ -513,9 +512,9 @@ export class Admin {
     const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
     for (;;) {
       const { brokers } = image();
-      // Check for unregistered brokers before the request as well as after it. The last broker may
-      // register while the controller's INVALID_REPLICATION_FACTOR is on its way here. The later
-      // check alone would then give up, although a retry would succeed.
+      // Note whether brokers are missing before asking the controller. If it refuses for lack of
+      // brokers, they may have registered by the time its error arrives, and a retry is still
+      // needed.
       const wereMissing = this.mayYetRegister(wanted);
       try {
         return await ask();
@@ -571,8 +570,8 @@ function lackOfBrokers(image: ClusterImage, wanted: number, refusal: ApiError): 
 }
 
 /**
- * Throws unless the feature level lets clients choose the replicas of new partitions. An older
- * controller would ignore the choice.
+ * Throws if `metadata.version` is too low for CreatePartitions with an explicit replica assignment,
+ * which an older controller would silently ignore.
  */
 function checkMayChoose({ features }: ClusterImage): void {
   if (levelOf(features, METADATA_VERSION) >= CHOSEN_REPLICAS_LEVEL) return;

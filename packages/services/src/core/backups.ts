@@ -58,10 +58,7 @@ export class Backups {
     );
   }
 
-  /**
-   * Runs one step of verifying a restore point. Verification downloads the whole point, which costs
-   * money, so the right to describe is not enough.
-   */
+  /** Verifies the next part of a backup. It needs the Alter permission, because the downloads cost money. */
   async verify(caller: Caller, request: RequestOf<'verifyPoint'>): AnswerOf<'verifyPoint'> {
     const { access } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
@@ -125,10 +122,7 @@ export class Backups {
     return restored;
   }
 
-  /**
-   * Lists the restore points that contain a topic. The right to delete the topic is enough: whoever
-   * may purge it may learn where its records remain.
-   */
+  /** Lists the backups that still hold records of a permanently deleted topic. Needs permission to delete the topic. */
   async topicPoints(caller: Caller, topic: string): AnswerOf<'listTopicPoints'> {
     this.#deps.admin.checkDeletes(caller, topic);
     return this.#controller.listTopicPoints({ topic });

@@ -63,9 +63,9 @@ export class BrokerSettings {
   }
 
   /**
-   * Atomically changes the settings of a broker, or of the cluster if `broker` is undefined.
-   * `wanted` may be a function of the stored values. Resolves when this node has the change; other
-   * nodes may lag behind.
+   * Atomically changes a broker's settings, or the cluster-wide ones if `broker` is undefined.
+   * `wanted` is the change, or a callback that computes it from the current dynamic settings.
+   * Resolves when this node has applied the change; other nodes may lag behind.
    */
   async alter(
     caller: Caller,

@@ -36,9 +36,9 @@ export const canonicalHost = (host: string): string =>
     : host;
 
 /**
- * The error that ends a stream when its client's permission or credentials are revoked. Revoked
- * credentials are reported as UNAVAILABLE, like a broken connection. An authentication error would
- * make the client assume that its in-flight requests had no effect.
+ * The error that ends a stream when its client's permission or credentials are revoked. For
+ * credentials, the status is UNAVAILABLE, so the client knows that its in-flight requests may have
+ * taken effect. After an authentication error, it would assume that they had not.
  */
 export class Revocation extends RpcError {
   constructor({ code, message }: ApiError) {

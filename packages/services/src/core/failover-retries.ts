@@ -1,4 +1,4 @@
-/** Retries during a failover, for services whose clients have no SDK that would repeat a call. */
+/** Retries calls inside the broker during a failover, on behalf of clients that do not retry by themselves. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';

@@ -18,8 +18,8 @@ const UNREAD_GRACE_MS = 3_000;
 
 export interface FetchBudget {
   /**
-   * Memory for responses, until the operating system has accepted them for sending. To reclaim a
-   * response, its client is disconnected.
+   * Memory for responses not yet written to the socket. If it runs short, clients that do not read
+   * are disconnected.
    */
   readonly responses: MemoryPool;
   /**

@@ -53,9 +53,9 @@ export const FETCH_BYTES_MAX: number = 8 * 1024 * 1024 - 64 * 1024;
 export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
 /**
- * The longest time that a follower holds a fetch while the partition's leader is being replaced. It
- * is short because the election does not wake the fetch, but not 0, which would put the client into
- * a busy loop.
+ * How long a follower delays the error for a consumer's fetch during a leader election. Without a
+ * delay, the client would retry in a busy loop. It is short because the fetch is not woken when the
+ * election ends.
  */
 const FAILOVER_POLL_MS = 250;
 /**
@@ -63,7 +63,7 @@ const FAILOVER_POLL_MS = 250;
  * leave room for the list of aborted transactions, whose size is known only after the read.
  */
 const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
-/** The most that one aborted transaction adds to a response. */
+/** The maximum encoded size of one entry in a fetch response's list of aborted transactions. */
 const ABORTED_BYTES = 32;
 
 export interface FetchTarget extends ClientPartition {
@@ -134,7 +134,7 @@ export interface FetchedPart {
  */
 export type FetchReply = (parts: readonly FetchedPart[], release: () => void) => void;
 
-/** The connection or stream to a client. While it is blocked, nothing is read for it. */
+/** Back-pressure for one client's connection: its fetches are held back while its send buffer is full. */
 export class FetchOutlet {
   #isBlocked = false;
   #held: (() => void)[] = [];
@@ -186,7 +186,7 @@ interface Fetch extends WaitingFetch<HeldPartition> {
 interface Gathered {
   readonly parts: FetchedPart[];
   bytes: number;
-  /** The size of the lists of aborted transactions. */
+  /** The bytes that the partitions' lists of aborted transactions will add to the fetch response. */
   abortedBytes: number;
   /** Whether to respond at once, because a partition has an error, a diverging epoch or a preferred read replica. */
   mustRespond: boolean;
@@ -481,8 +481,9 @@ export class Fetches {
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number): Uint8Array | undefined => {
-      // Reserve memory for all buffers of the response. While it has no records yet, count only the
-      // new buffer: any earlier one was too small for the first batch, and is unused.
+      // Reserve memory for the response's earlier buffers plus this new one. If no records were
+      // read yet, any earlier buffer was too small for the first batch and is unused, so do not
+      // count it.
       const needed = bytes === 0 ? length : found.memoryBytes + length;
       if (fetch.cancelled || (needed > reservation.bytes && !reservation.trySet(needed))) {
         found.lackedBytes = needed;

@@ -56,8 +56,8 @@ export class LogDirs {
   }
 
   /**
-   * Checks this broker's logs for the records that the receipt tokens identify. If time runs out,
-   * there are results only for the first tokens. Rejects with INVALID_REQUEST or THROTTLED.
+   * Checks whether this broker still stores the acknowledged records that `tokens` identify. If
+   * time runs out, only the first tokens get results. Rejects with INVALID_REQUEST or THROTTLED.
    */
   async verifyReceipts(
     caller: Caller,
@@ -70,8 +70,8 @@ export class LogDirs {
       throw new ApiError('INVALID_REQUEST', `node ${nodeId} is not a broker: ask the replicas`);
     }
     const claims = tokens.map(claimOf);
-    // Each receipt (the token for an acknowledged write) has a topic name and a topic id.
-    // Authorizing the name alone is safe, because a log is read only if both match.
+    // A token contains both a topic name and a topic id, but only the name is authorized. That is
+    // safe: if a forged token has another topic's id, the two do not match, and no log is read.
     for (const { topic } of claims) access.check(caller, 'verifyReceipts', 'topic', topic);
     return { nodeId, findings: await partitions.receipts.check(claims) };
   }

@@ -12,7 +12,7 @@ import type { Ports } from '@relevo/base/ports';
 const WAIT_MAX_MS = 5_000;
 const REVIEW_MS = 250;
 const READ_BYTES_MIN = 256 * 1024;
-/** A consumer that has not read for this long is never spared when the pool takes memory back for others. */
+/** A few stalled consumers may keep their memory although others need it, but only for this long. */
 const SPARED_MS = 60_000;
 
 // The constants below are fractions of the pool's limit, `bytesMax`.
@@ -28,13 +28,14 @@ const TIGHT = 1 / 4;
 const SMALL = 1 / 64;
 const RESERVE = 1 / 8;
 /**
- * When memory is taken back from stalled consumers, those that stalled first may keep this fraction
- * of the pool. Otherwise, if all consumers were slow, none would ever receive a whole response.
+ * The fraction of the pool that the earliest stalled consumers may keep although others need
+ * memory. If all slow consumers lost their buffers, none of them might ever receive a whole
+ * response.
  */
 const SPARED = 1 / 4;
 /**
- * Usage can exceed the limit, because not every reader can wait for room. Above this multiple of
- * the limit, stalled readers lose their memory without a grace period.
+ * The pool can exceed its limit, because it also counts buffers that already exist. Above this
+ * multiple of the limit, it takes memory from stalled consumers at once, without a grace period.
  */
 const CEILING = 3 / 2;
 
@@ -119,14 +120,15 @@ export class MemoryPool {
     return this.#bytes >= TIGHT * this.bytesMax;
   }
 
-  /** The size that one read should have now. It shrinks as the pool fills. */
+  /** How many bytes a fetch should read from the logs at a time. The fuller the pool is, the fewer. */
   get readBytes(): number {
     return Math.max(READ_BYTES_MIN, Math.floor((TIGHT * this.bytesMax - this.#bytes) / 8));
   }
 
   /**
-   * Creates an empty reservation. `rank` tells how much the reader has consumed so far; a high rank
-   * is favoured in the wait for memory.
+   * Creates an empty memory reservation for a consumer. `rank` returns how many records the
+   * consumer has received. If several consumers wait for memory, those with higher counts are
+   * favoured.
    */
   reservation(rank: () => number = () => 0): Reservation {
     const account: Account & Reservation = {
@@ -155,9 +157,9 @@ export class MemoryPool {
   }
 
   /**
-   * How many bytes must be freed before the reservation `account` can grow to `bytes`; 0 or less if
-   * there is room. A request counts as at most half of the pool. Otherwise a batch that is
-   * larger than the whole pool could never be read.
+   * How many bytes others must free before this reservation can grow to `bytes`; 0 or less if there
+   * is room. `bytes` is capped at half the pool, so that even a batch larger than the pool can be
+   * read.
    */
   #lacking(account: Account, bytes: number): number {
     if (this.#isSmall(bytes) && this.#smallBytes + bytes <= RESERVE * this.bytesMax) return 0;
@@ -207,9 +209,9 @@ export class MemoryPool {
   }
 
   /**
-   * Chooses the waiting reader that gets memory next. It alternates between the reader that has
-   * waited longest and the reader that has consumed the most (the newest in a tie). A fast reader
-   * asks often, and must not wait behind all slow readers each time.
+   * Chooses which waiting consumer gets memory next: alternately the one that has waited longest,
+   * and the one that has received the most records (the newest in a tie). With a plain queue, a
+   * fast consumer would wait behind all slow ones on each of its many reads.
    */
   #nextWaiter(): Waiter | undefined {
     if (this.#grants % 2 === 0 || this.#waiters.length === 0) return this.#waiters[0];

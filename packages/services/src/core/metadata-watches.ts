@@ -153,9 +153,8 @@ export class MetadataWatches {
   }
 
   /**
-   * Ends all metadata watches, so that clients switch to other brokers. Call it when this broker
-   * may have lost contact with the controllers, so that its metadata may be stale. A client that
-   * finds no broker with current metadata may come back.
+   * Ends all clients' metadata streams, so that they ask other brokers. Call it when this broker
+   * has lost contact with the controllers, because its metadata may then be stale.
    */
   redirect(): void {
     const message =

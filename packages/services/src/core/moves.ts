@@ -95,10 +95,7 @@ export class Moves {
     return this.#deps.controller.listMoves(names);
   }
 
-  /**
-   * Returns the ongoing reassignments by topic name; topics without any are left out. Includes
-   * every change that was answered before this call.
-   */
+  /** Returns the ongoing partition reassignments by topic name, after catching up with the controller's metadata. */
   async reassignments(caller: Caller): Promise<ReadonlyMap<string, readonly Reassignment[]>> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, 'describeCluster', 'cluster');

@@ -26,8 +26,8 @@ export const OPERATIONS = {
   // Either right is enough: the one on the cluster, or the one on the topic.
   createTopic: { cluster: 'create', topic: 'create' },
   deleteTopic: { cluster: 'delete', topic: 'delete' },
-  // This right is needed on the topic's old name, and `createTopic` on the new name. Undeleting a
-  // topic under a different name also needs `deleteTopic` on the old name.
+  // Restoring a topic needs Read on its old name, and permission to create it under its new name.
+  // Undeleting a topic under a different name also needs permission to delete the old name.
   restoreTopic: { topic: 'read' },
   createPartitions: { topic: 'alter' },
 
@@ -56,8 +56,8 @@ export const OPERATIONS = {
   alterBackups: { cluster: 'alter' },
   describeMirrors: { cluster: 'describe' },
   alterMirrors: { cluster: 'alter' },
-  // Lets another cluster that mirrors this one read internal topics, such as that of committed
-  // offsets. Records that it is not authorized to see are masked.
+  // Lets a mirroring cluster read internal topics such as `__consumer_offsets`. Any records in them
+  // that the mirror's user may not see are masked.
   readMaskedState: { cluster: 'clusterAction' },
 
   // Permissions for managing users, ACLs and quotas.

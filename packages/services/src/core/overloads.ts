@@ -10,7 +10,7 @@ import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClientLoad, ThreadLoad } from '@relevo/base/thread-usage';
 import type { Overload } from '@relevo/node/peers/calls/inspection';
 
-/** A broker counts as overloaded only if requests were queued for half of the time, and for 3 s in total. */
+/** A broker is overloaded only if requests were queued for at least half of the measured period, and at least 3 s. */
 const [BACKLOG_SHARE, BACKLOG_MS] = [0.5, 3_000];
 /** A broker does not count as overloaded while requests wait less than this on average. */
 const WAIT_MEAN_MS = 20;

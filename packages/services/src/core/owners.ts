@@ -4,21 +4,21 @@ import type { Access } from './access.ts';
 import { actorOf, callerFor } from './caller.ts';
 import type { Caller } from './caller.ts';
 
-/** A placeholder user without rights, for a mirrored dead-letter setting whose author is unknown or not trusted. */
+/** A user without permissions. A mirrored queue writes dead letters as this user if its owner is not trusted. */
 const NOBODY: Actor = { user: '', roles: [], isAdmin: false, host: '' };
 
 /**
- * Returns the identity whose ACLs will be checked when dead letters are written. An anonymous
- * caller is recorded only while ACLs are enforced. Otherwise, turning ACLs on later would deny
- * those writes, and stop the share groups that were set up before.
+ * Returns the user as whom a share group will write dead letters: the caller who configures the
+ * dead-letter topic. Returns undefined (no ACL check) for an anonymous caller while ACLs are not
+ * enforced, so that turning ACLs on later does not stop the share group.
  */
 export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefined =>
   caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
 
 /**
- * A share group writes to its dead-letter topic with the ACLs of the user who configured it. For a
- * group mirrored from another cluster, this returns that `user` if the user may configure the group
- * in this cluster too, and otherwise a user without permissions.
+ * Returns the user as whom a share group copied from another cluster writes its dead letters. That
+ * is `user`, who configured it there, provided that `user` may configure it in this cluster too.
+ * Otherwise it is a user without permissions.
  */
 export function importedOwner(access: Access, queue: string, user: string): Actor | undefined {
   if (user === '') return access.mode === 'enforce' ? NOBODY : undefined;

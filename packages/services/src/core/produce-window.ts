@@ -1,16 +1,16 @@
 /**
- * An adaptive limit (the window) on the produced bytes in flight. Above it, high-volume producers
- * are paused. All batches share the replication streams and disks, so a small write waits for every
- * byte ahead of it.
+ * An adaptive limit on a broker's unacknowledged produce bytes. Above it, high-volume producers are
+ * paused. That keeps latency low for low-volume producers, whose writes queue behind all those
+ * bytes.
  *
- * As in TCP Vegas, latency sets the limit. It shrinks while low-volume producers see much more than
- * the baseline latency, measured when little is queued, and grows otherwise. So distant followers
- * and slow disks do not shrink it. Without low-volume producers, nobody gains from a short queue,
- * and the limit is at its maximum.
+ * As in TCP Vegas, the limit shrinks while low-volume producers see much more than the baseline
+ * latency, and grows otherwise. The baseline is measured when little is queued, so distant
+ * followers and slow disks do not shrink the limit. If there are no low-volume producers, the limit
+ * stays at its maximum.
  */
 
 const WINDOW_BYTES_MIN = 256 * 1024;
-/** While the limit on in-flight produce bytes is mostly unused, it shrinks to about this, to dampen bursts. */
+/** If producers use under half of the limit on bytes in flight, it is lowered towards this size, to dampen bursts. */
 const UNUSED_BYTES_MAX = 4 * 1024 * 1024;
 /** The target write latency is this multiple of the latency without queueing, but at least `TARGET_MIN_MS`. */
 const TARGET_FACTOR = 1.5;
@@ -22,9 +22,9 @@ const FACTOR_MAX = 1.25;
 /** The weight of each new sample in the moving average of write latency. */
 const WEIGHT = 0.1;
 /**
- * The estimate of write latency without queueing is capped at this much above the fastest recent
- * write. Without the cap, brokers that replicate to the same disks would mistake each other's
- * queues for slow disks, and keep raising their limits on in-flight bytes.
+ * The baseline write latency (without queueing) is assumed to be at most this much above the
+ * fastest recent write. Otherwise, queueing caused by other brokers on shared disks would raise the
+ * baseline, and every broker would respond by letting even more bytes queue up.
  */
 const JITTER_MAX_MS = 30;
 const RECENT_MS = 30_000;
@@ -59,7 +59,7 @@ export class ProduceWindow {
     return nowMs >= this.opensMs ? this.#bytesMax : this.#bytes;
   }
 
-  /** When the limit on bytes in flight returns to its maximum, unless a low-volume producer writes before then. */
+  /** The time at which the limit on bytes in flight resets to its maximum if no low-volume producer writes again. */
   get opensMs(): number {
     return this.#observedMs + FORGET_MS;
   }
@@ -95,14 +95,11 @@ export class ProduceWindow {
     else this.#fastest = { sinceMs: nowMs, currentMs: tookMs, lastMs: currentMs };
   }
 
-  /**
-   * Estimates how long a write takes when nothing is queued ahead of it. The estimate is a moving
-   * average that starts at 0, so it is raised to at least the lowest recent latency.
-   */
+  /** Estimates the latency of a write with nothing queued ahead of it. Never less than the fastest recent write. */
   #usualMs(nowMs: number): number {
     const { sinceMs, currentMs, lastMs } = this.#fastest;
-    // The latency estimate is normally capped near the fastest write seen. Drop that cap if the
-    // measurement is old, because the disks may have become slower since.
+    // If the fastest write was measured long ago, do not use it to cap the latency estimate: the
+    // disks may have become slower since.
     const isStale = nowMs > sinceMs + 2 * RECENT_MS;
     const fastestMs = Math.min(currentMs, lastMs);
     if (fastestMs === Infinity) return this.#unqueuedMs;

@@ -9,18 +9,18 @@ import type { Clock, Ports, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ThreadUsage } from '@relevo/base/thread-usage';
 import { ProduceWindow } from './produce-window.ts';
 
-/** Memory overhead of a waiting batch. */
+/** The estimated memory that an unacknowledged batch takes in addition to its own bytes. */
 const OVERHEAD_BYTES = 256;
 /** A producer with more bytes in flight than this, or than its fair share, counts as heavy and is paused first. */
 export const LIGHT_BYTES_MAX: number = 64 * 1024;
 /** How long a producer still counts as heavy (first to be paused) after it last had many bytes in flight. */
 const HEAVY_MS = 1_000;
-/** High-volume producers are paused at this fraction of the memory limit at the latest, to leave room for others. */
+/** High-volume producers may fill at most this fraction of the memory for produce requests. The rest is for others. */
 const WINDOW_SHARE_MAX = 0.75;
 
 /**
- * The limit of a shared buffer that applies to a write of this size. Small writes may exceed `bytesMax` by an
- * eighth, so that they are not refused when large ones have filled the buffer.
+ * Returns how full a buffer of `bytesMax` may get by accepting a write of `writeBytes`. Small
+ * writes may overfill it by an eighth, so that large writes cannot crowd them out.
  */
 export const limitFor = (writeBytes: number, bytesMax: number): number =>
   writeBytes <= LIGHT_BYTES_MAX ? bytesMax + bytesMax / 8 : bytesMax;
@@ -89,7 +89,10 @@ export class ProducerGate {
     };
   }
 
-  /** Lets many writes, such as HTTP uploads, be paused as one producer. `onRelease` is called to resume them. */
+  /**
+   * Groups writes such as HTTP uploads into one producer for back-pressure. `onRelease` is called
+   * when a pause ends.
+   */
   pool(onRelease: () => void): ProducerPool {
     const outlet = { hold: (): void => undefined, release: onRelease };
     const sender = { outlet, bytes: 0, heavyUntilMs: Infinity, isHeld: false };
@@ -165,9 +168,9 @@ export class ProducerGate {
   }
 
   /**
-   * The limit on in-flight bytes resets to its maximum after a while. This sets a timer to resume
-   * paused producers at that time. Normally they are resumed when a write completes, but no write
-   * completes if all of them wait for a stuck partition.
+   * Sets a timer to recheck the paused producers when the limit on in-flight bytes resets to its
+   * maximum. Normally each completed write triggers that check, but all writes may be stuck on one
+   * partition.
    */
   #watchOpening(nowMs: number): void {
     const leftMs = this.#window.opensMs - nowMs;

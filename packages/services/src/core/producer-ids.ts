@@ -56,9 +56,9 @@ export class ProducerIds {
   }
 
   /**
-   * Gives a client a new producer id. `id` and `epoch` must be -1, because epoch bumps are not
-   * served here. Rejects if the client's previous producer id, `formerId`, was fenced by a restore
-   * from backup.
+   * Serves InitProducerId by issuing a new id. `id` and `epoch` must be -1, as producers bump their
+   * own epochs. Rejects if a restore from backup has fenced the client's previous producer id,
+   * `formerId`.
    */
   async init(caller: Caller, id = -1, epoch = -1, formerId = -1): Promise<NewProducer> {
     const { access } = this.#deps;

@@ -49,7 +49,7 @@ export interface ProduceRequest extends ClientPartition {
   readonly verifyOnly?: boolean;
   /** Validates the records before the append. Default: the topic's schema check, if it has one. */
   readonly check?: RecordCheck | undefined;
-  /** One record batch. The broker owns it from now on. */
+  /** One encoded record batch. The caller must not reuse or modify this buffer afterwards. */
   readonly batch: Uint8Array;
 }
 
@@ -140,21 +140,22 @@ export class Produces {
     return this.#inFlight.bytes;
   }
 
-  /**
-   * Pauses `outlet` while there are too many unanswered bytes. Returns a function that detaches it.
-   */
+  /** Registers a producer's connection, so that back-pressure can pause it. Returns a function that unregisters it. */
   attach(outlet: ProducerOutlet): () => void {
     return this.#inFlight.attach(outlet);
   }
 
-  /** Creates a pool of writes, such as HTTP uploads, that are paused together. `onRelease` is called to resume them. */
+  /**
+   * Groups writes such as HTTP uploads into one producer for back-pressure. `onRelease` is called
+   * when a pause ends.
+   */
   pool(onRelease: () => void): ProducerPool {
     return this.#inFlight.pool(onRelease);
   }
 
   /**
-   * Like `attach`, for a stream on which another broker forwards its clients' batches. Only bytes
-   * that are appended here can pause it.
+   * Registers a stream on which another broker forwards batches, so that it is paused while too
+   * many bytes appended on this broker are unacknowledged. Returns a function that unregisters it.
    */
   attachBroker(outlet: ProducerOutlet): () => void {
     return this.#appended.attach(outlet);

@@ -20,10 +20,7 @@ export interface Routed {
   readonly operation: Operation;
   /** The request's transactional id. Missing or empty if it is not part of a transaction. */
   readonly transactionalId?: string | null | undefined;
-  /**
-   * The topics that a group request names, if the whole request must fail when the caller is not
-   * authorized for one of them.
-   */
+  /** Topics for which the caller must be authorized too, or else the request is not forwarded to the coordinator. */
   readonly topics?: readonly string[] | null | undefined;
 }
 
@@ -61,8 +58,8 @@ export class Routing {
   }
 
   /**
-   * Returns the coordinator of the group, or this broker if the caller lacks a right. Rejects with
-   * an ApiError if the group has no coordinator.
+   * Returns the broker that coordinates the group, or rejects if there is none. For an unauthorized
+   * caller it returns this broker, which then answers with the authorization error.
    */
   async coordinator(routed: Routed, group: string): Promise<BrokerId> {
     const { access, groups } = this.#deps;
@@ -83,8 +80,9 @@ export class Routing {
   }
 
   /**
-   * Returns the brokers to ask for a request that needs a right on the cluster: all that are not
-   * fenced, or only this broker if the caller lacks the right.
+   * Returns the brokers to forward a cluster-wide request to: all unfenced ones. For an
+   * unauthorized caller it returns only this broker, which then answers with the authorization
+   * error.
    */
   brokersFor({ caller, operation }: Routed): BrokerId[] {
     return this.#deps.access.allows(caller, operation, 'cluster') ? this.brokers() : [this.localId];

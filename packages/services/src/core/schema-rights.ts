@@ -1,4 +1,4 @@
-/** Keeps a client from reading a schema without permission indirectly, as by referencing it from its own schema. */
+/** Stops clients from bypassing schema ACLs, for example by referencing a forbidden schema from their own. */
 import { CONTEXT_SETTING, contextOf, contextSetTo } from '@relevo/domain/schema-contexts';
 import { contextOfTopic } from '@relevo/controller/schemas/contexts';
 import { hasSubject, subjectNames } from '@relevo/controller/schemas/lookups';
@@ -26,10 +26,11 @@ export function checkImports(
 }
 
 /**
- * Authorizes pointing a topic at a schema context (a registry namespace). Whoever may use a topic
- * may also read `TOPIC-key` and `TOPIC-value` in its context, so this change could expose other
- * people's schemas. The caller therefore needs read access to those two subjects if they exist, or
- * if the context is in use and the caller may read none of its subjects.
+ * Authorizes a change of a topic's schema context (a registry namespace). Users of the topic
+ * `orders` may read the subjects `orders-key` and `orders-value` in its context, so switching
+ * contexts could expose someone else's schemas. The caller therefore needs read access to these two
+ * subjects in the new context. That is waived for a subject that does not exist yet, provided that
+ * the context is empty or has some subject that the caller may read.
  */
 export function checkContextChoice(
   { access, image }: Known,

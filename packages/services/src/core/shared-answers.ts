@@ -6,7 +6,7 @@ import type { Metadata } from './topics.ts';
 
 /** Responses with fewer partitions are not cached: building them is about as fast as a cache lookup. */
 const PARTITIONS_MIN = 64;
-/** Limit for the partitions in all cached responses, a few megabytes. The newest response is never evicted. */
+/** Limit for the total number of partitions in the cached metadata responses, which then take a few megabytes. */
 const PARTITIONS_MAX = 30_000;
 
 export class SharedAnswers<Answer extends object> {
@@ -24,8 +24,8 @@ export class SharedAnswers<Answer extends object> {
       partitions += topic.partitions.length;
     }
     if (partitions < PARTITIONS_MIN) return build();
-    // Topic ids are enough for the cache key: it includes the metadata version, which changes when
-    // a topic does.
+    // The cache key needs only the topics' ids, not their details. Any change of a topic raises the
+    // `version` counter in `metadata`, which is part of the key too.
     const key = JSON.stringify([
       variant,
       { ...metadata, topics: metadata.topics.map(({ id }) => id) },

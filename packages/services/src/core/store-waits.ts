@@ -29,10 +29,7 @@ export class StoreWaits {
   readonly #hasError: boolean = false;
   readonly #mustWait: boolean;
 
-  /**
-   * `isPoll`: the caller asks again after an empty response, so the fetch need not wait for loads
-   * from the object store.
-   */
+  /** Set `isPoll` if the fetch should return on time even while its records are still being downloaded. */
   constructor({ parts, bytes }: Pass, isPoll: boolean) {
     for (const { outcome } of parts) {
       if (outcome.kind === 'refused' && outcome.isOfStore) this.#hasError = true;
@@ -49,8 +46,8 @@ export class StoreWaits {
   }
 
   /**
-   * Returns a retriable error if the fetch had to wait for the object store and this partition is
-   * still loading, because an empty response would look like the end of the log.
+   * Returns a retriable error if the partition's records are still being downloaded when the fetch
+   * ends. A client could mistake an empty response for the end of the log.
    */
   refusalFor(outcome: ReadOutcome): ReadRefusal | undefined {
     return this.#mustWait && outcome.kind === 'records' && outcome.loading ? SLOW_STORE : undefined;

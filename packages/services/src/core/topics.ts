@@ -47,7 +47,7 @@ export interface MissingTopic {
 
 export interface Broker {
   readonly id: BrokerId;
-  /** host:port for clients of the caller's listener. */
+  /** The host:port that the broker advertises for the listener to which the client has connected. */
   readonly address: string;
   /**
    * Whether the broker has a listener with the same name as the listener that the client connected
@@ -149,7 +149,7 @@ export class Topics {
       return { kind: 'refused', code: 'UNKNOWN_TOPIC_ID', message };
     }
     if (access.refusal(caller, operation, 'topic', name) === undefined) return undefined;
-    // The error for a request by id must not reveal a name that the caller may not see.
+    // In the error, show the topic's id instead of its name if the caller may not learn the name.
     const shown = name === ref.topic || this.isVisible(caller, name) ? name : ref.topicId;
     const { code, message } = refusalOf(operation, 'topic', shown);
     return { kind: 'refused', code, message };
@@ -161,7 +161,7 @@ export class Topics {
     );
   }
 
-  /** Whether the caller has a right. Admin tools show this as the authorized operations. */
+  /** Whether the ACLs allow the caller this action. Used for the "authorized operations" that admin tools show. */
   hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
     return this.#deps.access.hasRight(caller, action, type, name);
   }
@@ -250,8 +250,8 @@ export class Topics {
 
   /**
    * Returns the error code for one topic of a metadata request, if any. An unknown topic gets the
-   * retriable LEADER_NOT_AVAILABLE, unless `isSure` says that this node's metadata is up to date.
-   * In that case this returns undefined.
+   * retriable LEADER_NOT_AVAILABLE if this node's metadata may be stale (`isSure` is false). With
+   * current metadata it gets no error here, and the calling code reports it as unknown.
    */
   #errorOf(
     caller: Caller,
@@ -273,7 +273,7 @@ export class Topics {
 
   #find(wanted: WantedTopic): Topic | undefined {
     const { topicsByName, topicsById } = this.#deps.image();
-    // The cast is safe: an invalid id is just not found.
+    // The id needs no validation before the cast: a malformed id just finds no topic.
     return typeof wanted === 'string'
       ? topicsByName.get(wanted)
       : topicsById.get(wanted.id as Uuid);

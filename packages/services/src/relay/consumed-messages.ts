@@ -8,7 +8,7 @@ import { ReadError } from './records.ts';
 
 /** Target size of a message in bytes; a single larger record is sent alone. */
 const MESSAGE_BYTES_AIM = 1024 * 1024;
-/** Limit of records in a message: encoding has a cost per record. */
+/** The most records to send to a consumer in one response, which bounds the time to encode that response. */
 const MESSAGE_RECORDS_MAX = 4_000;
 /** Upper limit of the wire format's overhead for a record, and for each of its headers. */
 const FIELD_BYTES_MAX = 64;

@@ -55,8 +55,9 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
-      // A fetch with this short wait time is shared by many idle consumers on the calling broker.
-      // Do not let it wait for a download from the object store, which would delay all of them.
+      // The calling broker uses `SHORT_WAIT_MS` for fetches that combine many idle consumers. Such
+      // a fetch must not wait for one partition's download from the object store, as that delays
+      // all.
       const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
       fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
         // Fail if records exist, but there was no memory to read them. A caller with `maxWaitMs` 0

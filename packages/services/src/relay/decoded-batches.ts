@@ -29,7 +29,7 @@ export interface DecodedBatch {
 
 export interface DecodedBatches {
   readonly batches: readonly DecodedBatch[];
-  /** Why the batch after `batches` cannot be read, or undefined if there is no damage. */
+  /** The error for the corrupt batch at which decoding stopped, or undefined if there was none. */
   readonly damage: BatchError | undefined;
   /** The offset after the damaged batch; undefined if its header cannot be read. */
   readonly afterDamage: number | undefined;
@@ -45,7 +45,7 @@ const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 
 /** The estimated memory of a decoded record or header. */
 const OBJECT_BYTES = 256;
-/** The assumed minimum size of a record or header in a batch. */
+/** The assumed minimum size of an encoded record or header, used to estimate how many a batch can contain. */
 const ENCODED_BYTES_MIN = 8;
 /** The decoded records of a fetch response are cached for other consumers only up to this size. */
 const SHARED_BYTES_MAX = 1024 * 1024;

@@ -41,8 +41,9 @@ import { base64 } from '../security/passwords.ts';
 
 const DIGEST_BYTES = 18;
 /**
- * Trace headers are added after records are split into batches, and may make a batch too large. So
- * batches are filled to each of these fractions of the size limit in turn, until the headers fit.
+ * Trace headers are added after records are split into batches, so the batches need spare room. The
+ * broker first tries filling them to 100% of the size limit, then to 90%, and so on, until the
+ * headers fit.
  */
 const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
 
@@ -78,15 +79,12 @@ export class KeyReused extends ApiError {}
  */
 interface Plan extends Layout, NewProducer {
   readonly digest: string;
-  /**
-   * The schemas that the first attempt encoded with. A newer schema would give other bytes, and so
-   * other batches and partitions.
-   */
+  /** The schemas used by the first attempt. A retry must use the same ones, so that it builds identical batches. */
   readonly schemaIds?: SchemaIds | undefined;
   /**
-   * The trace headers to add to the records, after they are split into batches. A retry may reach
-   * an older broker that ignores this field, and that broker must still split the records in the
-   * same way.
+   * The trace headers for the records. They are added only after the records are split into
+   * batches, so that an older broker, which ignores this field, splits them in the same way if it
+   * handles a retry.
    */
   readonly trace?: Trace['headers'];
   /** The leader's answer for each batch. It is set once all batches are written. */
@@ -112,7 +110,7 @@ export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'crypt
 
 export class KeyedSends {
   readonly #deps: KeyedSendsDeps;
-  /** Producer ids that are free for the next request, each with an unused epoch. */
+  /** A pool of producer ids from finished requests. Each has had its epoch bumped, so a new request can use it. */
   readonly #idle: NewProducer[] = [];
 
   constructor(deps: KeyedSendsDeps) {
@@ -196,9 +194,9 @@ export class KeyedSends {
       );
       return await this.#swap(key, { ...plan, written }, plan);
     } catch (error) {
-      // The write may have been fenced because another attempt with the same idempotency key has
-      // finished, and its producer id was reused with the next epoch. If so, return the offsets
-      // that this other attempt has stored under the key.
+      // A concurrent attempt with the same idempotency key may have succeeded. Its producer id is
+      // then reused with a higher epoch, which makes this write fail. In that case, return the
+      // offsets that the other attempt has stored.
       const latest = await this.#swap(key, plan);
       if (latest.written === undefined) throw error;
       return latest;

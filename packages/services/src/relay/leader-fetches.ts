@@ -36,14 +36,11 @@ const FETCH_BYTES = 1024 * 1024;
 const GATHER_MS = 1;
 /** After passing this many fetched bytes to consumers, the broker yields to the event loop. */
 const TURN_BYTES = 512 * 1024;
-/**
- * The fixed cost, in bytes, of passing a fetch response to one consumer. It counts towards the
- * limit per event-loop turn (`TURN_BYTES`).
- */
+/** When deciding whether to yield to the event loop, each delivery to a consumer counts as this many extra bytes. */
 const DELIVERY_BYTES = 16 * 1024;
 /**
- * No fetch is sent while this many bytes of responses wait to be passed to consumers. The memory
- * budget counts a response only once a consumer has it.
+ * Fetching from leaders pauses once this many fetched bytes have piled up for consumers. This limit
+ * is needed because `FetchBudget` counts a response only after it is passed to a consumer.
  */
 const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -102,7 +99,7 @@ export class LeaderFetches {
   #deliveries: (Delivery | undefined)[] = [];
   #delivered = 0;
   #delivering = false;
-  /** The bytes fetched from leaders since the last moment when all responses had been passed to consumers. */
+  /** The bytes fetched from leaders. It is reset whenever all responses have been passed to their consumers. */
   #arrivedBytes = 0;
 
   constructor(deps: LeaderFetchesDeps) {
@@ -143,8 +140,8 @@ export class LeaderFetches {
 
   #send(lane: Lane): void {
     if (this.#arrivedBytes > UNDELIVERED_BYTES_MAX) return this.#schedule(lane);
-    // Send nothing yet if all queued fetches only repeat polls that came back empty, and a request
-    // to this leader will return soon. Both sets of partitions can then be polled in one request.
+    // If the queued fetches are all repeats of empty polls, they are not urgent. Wait for the short
+    // poll in flight to this leader, so that its partitions and these can share the next request.
     if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
     const wants = takeWants(lane);
     if (wants.size === 0) {

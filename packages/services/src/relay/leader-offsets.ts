@@ -11,7 +11,7 @@ import type { ReadEnd } from '@relevo/replicas/partition-io';
 
 /** Lookups made within this time are sent in one request, ms. */
 const GATHER_MS = 1;
-/** Concurrent requests to one leader. Later lookups wait for one of them to be answered. */
+/** Limit for the offset requests in flight to one leader from one queue. Further lookups wait. */
 const REQUESTS_MAX = 2;
 /** Limit for the offset lookups in one request. */
 const LOOK_UPS_MAX = 1_000;
@@ -29,8 +29,8 @@ interface Lane {
   readonly leader: BrokerId;
   readonly upTo: ReadEnd;
   /**
-   * The unsent lookups, keyed by their content so that equal ones are shared. A lookup that was
-   * already sent is not shared: "latest" may have moved since.
+   * The offset lookups that wait to be sent. Identical lookups share an entry. They never join a
+   * request that is already in flight, because its answer could be out of date for them.
    */
   readonly queued: Map<string, Question>;
   inFlight: number;

@@ -153,7 +153,7 @@ export class LeaderWriter {
     return this.#producer.add(batchOf(inTime));
   }
 
-  /** Returns why another attempt is needed; undefined if the batch is written. Throws if it failed. */
+  /** Sends the batch once. Returns undefined on success, or the reason to retry. Throws on a permanent failure. */
   async #try(pending: PendingBatch, leftMs: number): Promise<Reason | undefined> {
     const producer = this.#producer;
     const leader = this.#leader();
@@ -187,7 +187,8 @@ export class LeaderWriter {
   }
 
   /**
-   * Returns the receipt tokens of all records in the batch, or none if no call has asked for them.
+   * If a client asked for them, returns a token per record, with which it can verify later that the
+   * record is stored.
    */
   #tokens(parts: readonly Part[], numbers: BatchNumbers | undefined, answer: Appended): string[] {
     if (!parts.some(({ call }) => call.receiptTokens === true)) return [];

@@ -1,11 +1,10 @@
 /**
- * Handles sends with producer id, epoch, partition and sequence set by the client.
- * Each call becomes one batch with these numbers. So the partition's log detects duplicates,
- * whichever broker they come through, this broker keeps no state, and a call can be repeated as often
- * as needed.
+ * Handles send requests in which the client sets the producer id, epoch, partition and sequence
+ * number. Each request becomes one batch with these values, so the leader can detect a duplicate
+ * even if the retry comes through another broker.
  *
- * Calls of one producer to one partition are sent one after the other, in their order of arrival.
- * Otherwise a later call could overtake one that is retried, and be refused because of the gap.
+ * A producer's requests to one partition are forwarded one at a time, in order. Otherwise a later
+ * request could overtake one that is being retried, and be refused as out of sequence.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
@@ -81,8 +80,9 @@ function checkRecords({ records }: SendRequest, partition: number): void {
   }
   const stamped = records.filter(({ timestampMs }) => timestampMs !== undefined).length;
   if (stamped === 0 || stamped === records.length) return;
-  // Refuse a batch in which only some records have timestamps. On a retry, the leader reports just
-  // one timestamp of the original batch, so those assigned by the broker could not be recovered.
+  // All records must have a timestamp, or none. The response to a retry must repeat the timestamps
+  // that the broker assigned the first time, but the leader reports only one timestamp per
+  // duplicate batch.
   throw invalid(
     `${stamped} of ${records.length} records have a timestamp_ms: in a numbered call set it for all ` +
       'records or for none',
@@ -101,10 +101,7 @@ export class NumberedSends {
     this.#deps = deps;
   }
 
-  /**
-   * Resolves with the leader's response. Rejects with an ApiError that says whether the outcome is
-   * known.
-   */
+  /** Writes one batch with the client's sequence number. An error's message says if the batch may have been written. */
   async write(
     topic: LiveTopic,
     numbers: CallNumbers,

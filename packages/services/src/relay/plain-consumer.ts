@@ -37,14 +37,11 @@ const PARTITION_BYTES = 256 * 1024;
  */
 const STALLED_AFTER_MS = 100;
 /**
- * Before records that were dropped for lack of memory are fetched again, memory is reserved for
- * them. The reservation is given up if no records arrive within this time.
+ * Before a consumer refetches records that it had to drop, it reserves memory for them. If no
+ * records arrive within this time, it releases that memory.
  */
 const ROOM_KEPT_MS = 2_000;
-/**
- * The initial and lowest limit on the bytes of records that are decoded in one go. This much fits
- * into one message to the client.
- */
+/** While memory is short, a consumer at first decodes only this many bytes at a time: enough for one response. */
 const DECODED_BYTES_MIN = 900 * 1024;
 /**
  * While a consumer has more than this in responses waiting to be decoded, its other partitions stop
@@ -407,8 +404,8 @@ export class PlainConsumer {
     if (!this.#deps.fetchBudget.decoded.isTight) this.#decodedBytes = Infinity;
     if (fetched?.kind === 'records') await read.decoded.wait(expectedBytes(fetched), Infinity);
     if (fetched === undefined || this.#ended) return undefined;
-    // Authorize when the response is here, not when the fetch is sent: a fetch may wait for hours,
-    // and the ACLs may change meanwhile.
+    // Check the ACLs now that the records have arrived. On an idle partition, the fetch may have
+    // waited for hours, and the client may have lost access since.
     this.#deps.access.check(this.#caller, 'fetch', 'topic', this.#topic.name);
     const name = partitionName(this.#topic.name, position.partition);
     if (fetched.kind === 'refused') throw new ApiError(fetched.code, fetched.message || name);
@@ -591,8 +588,8 @@ export class PlainConsumer {
   }
 
   /**
-   * Whether all requested records are sent. A partition with a fetch in progress never counts as
-   * done, because its position may advance before its records are sent.
+   * Whether the client has been sent all requested records. A partition that is still being fetched
+   * does not count as done, because its offset can reach the end before its records are sent.
    */
   #isDone(): boolean {
     if (this.#sending > 0) return false;
@@ -622,7 +619,7 @@ export class PlainConsumer {
   }
 }
 
-/** Why a fetch response was only partly decoded, if so: a corrupt batch or an oversized record. */
+/** The errors that can cut the decoding of a fetch response short: a corrupt batch, or an oversized record. */
 interface Decoded {
   readonly damage: Damage | undefined;
   readonly tooLarge: ReadError | undefined;

@@ -41,15 +41,15 @@ export interface Call {
    */
   readonly receiptTokens?: boolean;
   /**
-   * The id and epoch of each client that these records came from, so that the leader can fence
-   * zombies, such as an MQTT connection that a newer one has replaced. Set it only if this request
-   * is not batched with others.
+   * The id and epoch of each client whose records these are, so that the leader can refuse records
+   * from a replaced MQTT connection. Set it only if this request gets a batch of its own.
    */
   readonly fence?: Fence | undefined;
   /**
-   * The error message, if the records have failed schema validation. They still go to the leader,
-   * which reports success if they duplicate a stored batch, and refuses them otherwise. Set it only
-   * if the client has chosen the sequence numbers.
+   * The error message, if the records have failed schema validation. Set it only if the client
+   * chose the sequence numbers. The request may then be a retry of a batch that was accepted
+   * earlier, so it still goes to the leader, which acknowledges a duplicate and refuses anything
+   * else.
    */
   readonly invalid?: string | undefined;
 }
@@ -137,10 +137,7 @@ export function runsOf(
   return runs;
 }
 
-/**
- * Removes the queued writes (jobs) for the next batch: the first, and the following ones as long as
- * they fit and have the same `acks`. A large job is sent alone.
- */
+/** Dequeues the writes for the next batch: the first, and those after it that fit and have the same `acks`. */
 export function takeJobs(queue: Job[]): Job[] {
   const taken: Job[] = [];
   let bytes = BATCH_OVERHEAD;

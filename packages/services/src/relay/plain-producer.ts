@@ -30,7 +30,7 @@ import type { PayloadChecks } from '../schemas/payload-checks.ts';
 
 export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
 export const SEND_TIMEOUT_MAX_MS = 300_000;
-/** Limit of records in one call. */
+/** The most records that one send request may contain. */
 export const SEND_RECORDS_MAX = 10_000;
 
 export interface PlainProducerDeps extends LeaderWriterDeps {
@@ -97,7 +97,8 @@ export class PlainProducer {
         : undefined;
     if (refusal !== undefined && (numbers === undefined || refusal.code !== 'INVALID_RECORD'))
       throw refusal;
-    // Clients that set every field send 0 for "no preference".
+    // A timeout of 0 selects the default, because some clients send 0 instead of omitting the
+    // field.
     const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
     const { clock, timers } = this.#deps;
     const call: Call = {
@@ -209,8 +210,8 @@ export class PlainProducer {
   }
 
   /**
-   * Finds a topic by name. If it or a `named` partition is unknown, first catches up on metadata:
-   * it may just have been created through another broker.
+   * Finds a topic by name. If the topic, or the partition of a record in `named`, is unknown, this
+   * first refreshes the metadata, because either may just have been created through another broker.
    */
   async topic(
     name: string,

@@ -114,7 +114,7 @@ export class JobQueue {
   }
 }
 
-/** Throws an ApiError if the broker has no room for more records, for any partition. */
+/** Throws THROTTLED if these writes would exceed the broker-wide limit on bytes that wait for partition leaders. */
 export function assertRoomInAll(held: Held, more: readonly Weight[]): void {
   const bytes = more.reduce((sum, each) => sum + costOf(each), held.bytes);
   if (held.bytes === 0 || bytes <= limitFor(bytes - held.bytes, HELD_BYTES_MAX)) return;

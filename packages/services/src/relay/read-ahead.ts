@@ -1,7 +1,6 @@
 /**
- * Holds one fetch response of a leader, and the memory reserved for it, until its records are sent
- * to the consumer. Nothing else refers to the waiting records, so dropping them here frees their
- * memory.
+ * Holds a fetch response and its memory reservations until its records are sent to the client. It
+ * has the only reference to the unsent records, so `drop()` really frees their memory.
  */
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { Fetched } from '@relevo/node/peers/leaders';

@@ -1,6 +1,6 @@
 /**
- * Decoded records, as protocol handlers exchange them with the relay: the broker's own producer and
- * consumer for clients that do not know the leaders. An absent key or value is null.
+ * The types for the relay, which produces and consumes inside the broker for clients that do not
+ * connect to partition leaders. An undefined key or value stands for Kafka's null.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -58,7 +58,7 @@ export interface Receipt {
 /** Where a consumer continues in a partition. */
 export interface NextOffset {
   readonly offset: number;
-  /** Leader epoch of the record before the offset; -1: unknown. */
+  /** The leader epoch of the last record consumed before `offset`, or -1 if unknown. */
   readonly leaderEpoch: number;
 }
 
@@ -72,7 +72,7 @@ export interface ConsumeRequest {
   readonly positions?: ReadonlyMap<number, NextOffset>;
   /** How far to read. Default: `stable`, the last stable offset, as with read_committed. */
   readonly upTo?: ReadEnd;
-  /** Ends after this many records. Default, or 0: no limit. */
+  /** The consumer stops after this many records. If absent or 0, there is no limit. */
   readonly maxRecords?: number;
   /** Whether to stop at the end offsets that the partitions had when consuming began. */
   readonly stopAtEnd?: boolean;
@@ -89,9 +89,9 @@ export interface RecordSink {
    * delivered record, because transaction markers and aborted records are skipped.
    */
   advanced?(next: NextOffset, partition: number): void;
-  /** Asks the receiver to drop the records buffered for a stalled client, because others need the memory. */
+  /** Called when the client has stopped reading and memory is short. The sink should drop its buffered records. */
   reclaim?(): void;
-  /** The last call that the sink gets. Without an error, all requested records were sent. */
+  /** Called when the consumer ends: with an error, or without one if all requested records were delivered. */
   end(error?: ApiError): void;
 }
 
@@ -103,7 +103,7 @@ export interface Consumer {
 
 /** An error that ends a consumer because a partition is unavailable, or a record is corrupt or too large. */
 export class ReadError extends ApiError {
-  /** `unavailable` can be retried. For the other kinds, the error message tells how to skip the bad records. */
+  /** Why the read failed. After `unavailable`, retry. Otherwise the message explains how to skip the bad records. */
   readonly kind: 'unavailable' | 'damaged' | 'tooLarge';
 
   constructor(kind: ReadError['kind'], code: ErrorCode, message: string) {

@@ -30,7 +30,7 @@ export type RelayDeps = PlainProducerDeps &
 export class Relay implements Component {
   readonly name = 'relay';
   readonly #deps: RelayDeps & PlainConsumerDeps;
-  /** Writes records without checking rights, for services that have authorized their caller. */
+  /** A producer that checks no ACLs. A service that uses it must authorize the client first. */
   readonly producer: PlainProducer;
   readonly payloadChecks: RelayDeps['payloadChecks'];
   readonly #consumers = new Set<Consumer>();
@@ -43,10 +43,7 @@ export class Relay implements Component {
     this.payloadChecks = deps.payloadChecks;
   }
 
-  /**
-   * Writes the records, and returns one receipt for each, in order. If it rejects with an ApiError,
-   * some records may still be written.
-   */
+  /** Writes the records, and returns each one's partition and offset. If it rejects, some may have been written. */
   async send(caller: Caller, request: SendRequest, trace?: Trace): Promise<readonly Receipt[]> {
     this.#deps.access.check(caller, 'produce', 'topic', request.topic);
     if (trace === undefined) return this.producer.send(request, caller);

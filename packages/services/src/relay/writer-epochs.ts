@@ -1,22 +1,22 @@
 /**
  * Fences zombie writers, such as an MQTT connection that a newer one has replaced. Many writers
- * share a batch, so each has its own epoch. A leader refuses epochs below the highest that it has
- * seen for that writer.
+ * share a batch, so the producer epoch cannot do that. Instead each writer has its own epoch, and a
+ * leader refuses epochs below the highest that it has seen for that writer.
  *
- * The leader keeps these epochs only in memory. So each append carries a guard, as in KIP-890: a
- * token that becomes invalid when the leader forgets the epochs or the leader epoch changes. The
- * sending broker first gets a guard, then has the coordinators confirm that its writers are
- * current, and then appends. If a writer is replaced after that check and its successor writes
- * first, the leader either knows the higher epoch or rejects the guard.
+ * The leader keeps these epochs only in memory, so each append also carries a token (the guard, as
+ * in KIP-890) that becomes invalid if the leader changes or forgets the epochs. The sending broker
+ * gets a token, asks the writers' coordinators whether any writer was replaced, and then appends.
+ * If a replacement writes in between, the leader refuses either the old writer's epoch or the
+ * token.
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
 import type { Fence } from '@relevo/node/peers/leaders';
 
 /**
- * Memory limit for the epochs by which a leader fences zombie clients, such as replaced MQTT
- * connections. Above it the leader forgets all epochs, and the brokers that forward writes must
- * first confirm with the coordinators that their clients are still current.
+ * Memory limit for the client epochs that a leader remembers to fence replaced MQTT connections.
+ * Above it, the leader forgets them all, and other brokers must recheck their clients before
+ * writing again.
  */
 const BYTES_MAX = 32 * 1024 * 1024;
 const WRITER_BYTES = 80;
@@ -32,9 +32,9 @@ export class WriterEpochs {
   }
 
   /**
-   * Records the epochs of the writers (such as MQTT connections) that contributed to a batch.
-   * Returns undefined if the batch may be appended. If a writer's epoch or the sender's fencing
-   * token (`guard`) is outdated, returns the current token, with which the sender can retry.
+   * Checks a batch for records of replaced clients, such as old MQTT connections, and records the
+   * clients' epochs. Returns undefined if the batch may be appended. Otherwise returns the leader's
+   * current fencing token, with which the sending broker retries after rechecking its clients.
    */
   admit({ writers, guard }: Fence, leaderEpoch: number): string | undefined {
     if (this.#bytes > BYTES_MAX) this.#forget();
@@ -47,10 +47,10 @@ export class WriterEpochs {
     }
     if (guard === undefined || writers.every(([id, epoch]) => this.#epochs.get(id) === epoch))
       return undefined;
-    // A client's epoch is lower than one seen before. It is either a zombie, or a valid client
-    // whose coordinator has lost its state, and must not be locked out forever. So refuse this
-    // batch and forget all epochs, which makes the sending brokers check their clients with the
-    // coordinators.
+    // A client's epoch is lower than before, so refuse the batch. Usually that client was replaced.
+    // But a valid client's epoch also drops if its coordinator loses its state. To avoid locking
+    // such a client out forever, forget all epochs. The sending brokers then ask the coordinators
+    // which clients are valid.
     this.#forget();
     return this.#guard(leaderEpoch);
   }

@@ -55,7 +55,7 @@ export class Candidate {
   readonly #schema: Schema;
   #equivalent: SchemaVersion | undefined;
 
-  /** Parses the offered schema and resolves its references. `checkUsable` tells whether it is valid. */
+  /** Parses a client's schema and resolves its references. Call `checkUsable` afterwards to report parse errors. */
   constructor(
     state: SchemasState,
     request: NewSchema,
@@ -84,8 +84,9 @@ export class Candidate {
   }
 
   /**
-   * Throws INVALID_SCHEMA if the schema cannot be parsed, unless it is being imported or is already
-   * registered. The latter must pass, because producers register their schema again at each start.
+   * Throws INVALID_SCHEMA if the schema cannot be parsed. A schema that is being imported is
+   * exempt. So is one that is already registered, because producers register their schema again at
+   * each start.
    */
   checkUsable({ withDeleted }: Search): void {
     const { unchecked } = this.#schema;
@@ -93,7 +94,7 @@ export class Candidate {
       throw invalidSchema(unchecked.reason);
   }
 
-  /** All schemas that the offered one refers to, directly or not. */
+  /** All schemas that the client's schema references, directly or indirectly. */
   get imports(): Import[] {
     return importsOf(this.state, this.#offer);
   }
@@ -143,9 +144,9 @@ export class Candidate {
   }
 
   /**
-   * Returns the subject's versions that pass `isWanted` and match the request's schema type. They
-   * must also match its version, id, GUID, metadata and rules, where it gives those. The newest
-   * come first, and soft-deleted ones last.
+   * Returns the subject's versions that could equal the client's schema: those that pass
+   * `isWanted`, and agree with each type, version, id, GUID, metadata or rules field that the
+   * client has set. The newest come first, and soft-deleted ones last.
    */
   #eligible(withDeleted: boolean, isWanted: (stored: StoredSchema) => boolean): SchemaVersion[] {
     const offer = this.#offer;

@@ -8,7 +8,7 @@ import { invalidSchema } from '@relevo/controller/schemas/registry-error';
  */
 const VERSION = 'confluent:version';
 
-/** Rewrites a JSON object with sorted keys and without nulls, because clients differ in both. */
+/** Normalizes a JSON object by sorting its keys and dropping nulls, so that different clients' JSON compares equal. */
 export function canonicalJson(field: string, json: string): string {
   if (json === '') return '';
   const sorted = (_: string, value: unknown): unknown =>
@@ -24,8 +24,8 @@ export function canonicalJson(field: string, json: string): string {
 }
 
 /**
- * Whether two canonical texts of metadata or rules are equivalent. It ignores empty lists, which
- * Terraform sends and Java leaves out, and the `disabled: false` that Java adds to rules.
+ * Whether two JSON texts of schema metadata or rules are equivalent. Client quirks are ignored: the
+ * empty lists that Terraform sends, and the `disabled: false` that the Java client adds to rules.
  */
 export function meansSame(offered: string, stored: string): boolean {
   if (offered === stored) return true;

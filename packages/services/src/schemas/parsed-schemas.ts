@@ -1,4 +1,4 @@
-/** Parses the schemas of the registry together with their references, and keeps those that were used last. */
+/** Parses the registry's schemas with the schemas that they reference, and keeps the results in an LRU cache. */
 import { defined } from '@relevo/base/assert';
 import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
 import { existingVersion, schemaOf } from '@relevo/controller/schemas/lookups';
@@ -9,18 +9,15 @@ import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
 import type { ParseOptions, Schema, SchemaSource } from '@relevo/schema/schema';
 
-/**
- * Limit for the cache of parsed schemas, measured by their texts. Parsed, they take about ten times
- * as much memory.
- */
+/** Limit for the total source text of cached schemas. Their parsed forms take about ten times as much memory. */
 const CACHED_SIZE_MAX = 16 * 2 ** 20;
 const CACHED_COUNT_MAX = 5_000;
 
 let formats: typeof Formats | undefined;
 
 /**
- * Loads the parsers of the schema formats, and must resolve before anything is parsed. A simulation
- * calls it before it starts, because an import takes real time.
+ * Imports the Avro, JSON and Protobuf parsers. Await it before parsing a schema. Simulation tests
+ * must call it before they start, because an import takes real time, not simulated time.
  */
 export async function loadFormats(): Promise<void> {
   formats ??= await import('@relevo/schema/formats');
@@ -32,8 +29,8 @@ type Text = Pick<StoredSchema, 'type' | 'text' | 'references' | 'context'> &
 export interface Import extends SchemaReference, StoredSchema {}
 
 /**
- * Returns all schemas that `root` refers to, directly or not, each after its own dependencies. If
- * two references have the same name, the first counts, as at Confluent.
+ * Returns all schemas that `root` references, directly or not, each after its own dependencies. If
+ * two references have the same name, only the first is used, as in Confluent's registry.
  */
 export function importsOf(state: SchemasState, root: Text): Import[] {
   const imports: Import[] = [];

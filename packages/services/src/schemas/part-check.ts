@@ -26,10 +26,7 @@ import type { ParsedSchemas } from './parsed-schemas.ts';
  * A JSON payload without a schema id is tried against this many of the subject's latest versions.
  */
 const PLAIN_VERSIONS_MAX = 20;
-/**
- * Limit for the parsed schemas that the check of one batch keeps. A batch could name every schema
- * of the registry.
- */
+/** How many parsed schemas are cached while one batch is validated. Each record could use a different schema. */
 const REMEMBERED_MAX = 8;
 const HIDDEN = 'to learn why, you need the right to read the schema and those that it refers to';
 const HEADERS = {
@@ -67,7 +64,7 @@ export class PartCheck {
   readonly #parsed: ParsedSchemas;
   readonly #mayRead: MayRead;
   readonly #subject: string;
-  /** The registry context (namespace) in which schema ids are looked up. If undefined, contexts are searched. */
+  /** The registry namespace in which to look up records' schema ids. If undefined, it is chosen separately per id. */
   readonly #context: string | undefined;
   readonly #named = new Map<SchemaId, Named>();
   #latest: ReturnType<typeof versionsOf> | undefined;

@@ -105,8 +105,8 @@ export class SchemaChanges {
     if (subject !== ALL_SUBJECTS) checkSubject(subject, { orContext: true });
     if (!isDefaults) access.check(caller, 'alterSettings', 'subject', subject);
     const values = checkedSettings(request);
-    // Changing registry defaults or enabling IMPORT mode needs a cluster-level ACL. IMPORT lets a
-    // client choose schema ids, which affects other subjects too.
+    // Changing the registry's defaults needs a cluster-level ACL. So does IMPORT mode, which lets a
+    // client choose schema ids, because those are shared between subjects.
     if (isDefaults || values.get('mode') === 'IMPORT')
       access.check(caller, 'alterSettings', 'cluster');
     const changing = this.#untilDecided(async () => {

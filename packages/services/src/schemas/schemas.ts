@@ -53,10 +53,7 @@ export interface SchemasDeps extends Known {
   readonly threadBudget: ThreadBudget;
 }
 
-/**
- * A version of a subject, together with its schema. The other types in this file mirror the
- * messages of schemas.proto.
- */
+/** A version of a subject, together with its schema. */
 export type VersionedSchema = StoredSchema & Pick<SchemaVersion, 'subject' | 'version' | 'deleted'>;
 
 export interface SubjectSummary {
@@ -180,7 +177,7 @@ export class Schemas {
     return all.filter(({ subject }) => this.#mayRead(caller, subject));
   }
 
-  /** The ids of the schemas that refer to a version. */
+  /** Returns the ids of the schemas that reference the subject version named in `query`. */
   async referrers(caller: Caller, query: SchemaQuery): Promise<number[]> {
     const [state, { subject, version }] = await this.#find(caller, {
       ...query,
@@ -303,8 +300,8 @@ export class Schemas {
         .sort((a, b) => rank(a) - rank(b))
         .find((one) => this.#mayRead(caller, one.subject));
     const known = this.#deps.image();
-    // If the id exists in several registry contexts, the topic's settings pick one, so up-to-date
-    // metadata is needed.
+    // If several registry namespaces have a schema with this id, a topic setting decides between
+    // them. That setting may just have changed, so the metadata must be refreshed.
     const isShared = Boolean(query.topic) && schemasNamed(known, id).length > 1;
     const state = isShared || readable(known) === undefined ? await this.#current() : known;
     const context = contextFor(state, name, query, mayRead);

@@ -1,4 +1,4 @@
-/** Remembers who has sent invalid records. Each broker counts in memory what it has checked. */
+/** Counts the records that fail schema validation, by topic and producer. Each broker keeps its counts in memory. */
 import type { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
@@ -33,7 +33,7 @@ export interface ViolationList {
 
 export class Violations {
   readonly #deps: ViolationsDeps;
-  /** The counts of invalid records, by topic id followed by `producerKey`. */
+  /** The counts of invalid records, keyed by topic id and the producer's user, client id, host and protocol. */
   readonly #producers = new Map<string, Violation>();
   readonly #total: Counter;
 

@@ -77,9 +77,9 @@ export class AclAuthorizer implements Authorizer {
         }
       }
     }
-    // A deny ACL on a topic or group also applies to topics that hold copies of its data, such as
-    // the internal topic of committed offsets. An explicit allow ACL on such an internal topic
-    // overrides that, so that another cluster can mirror it.
+    // Refuse access to a topic that holds copies of data that the caller is denied. For example, a
+    // deny ACL on a group also blocks reading `__consumer_offsets`. An explicit allow ACL on such a
+    // coordinator's topic overrides that, so that another cluster can mirror it.
     if (inherited?.rule?.deny === true && !(allowing && readsAllState(right))) return inherited;
     const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
     allowing ??= inherited?.rule;
@@ -106,8 +106,9 @@ export class AclAuthorizer implements Authorizer {
       .flatMap((principal) => byPrincipal.get(principal) ?? [])
       .find((one) => one.deny && concernsState(one) && applies(one, one.action, caller));
     if (rule !== undefined) return { allowed: false, rule };
-    // This internal topic has data about all topics. It must not be open to everyone just because
-    // it has no ACLs, if there is a topic with ACLs that the caller may not read.
+    // With `allow.everyone.if.no.acl.found`, anyone could read an internal topic that has no ACLs.
+    // But it holds data about all topics, so prevent that if ACLs keep the caller from reading some
+    // topic.
     for (const one of this.#allowsUnnamed ? source.acls.values() : [])
       if (
         one.type === 'topic' &&
@@ -118,10 +119,7 @@ export class AclAuthorizer implements Authorizer {
     return undefined;
   }
 
-  /**
-   * Decides whether another right implies reading a subject. Whoever may change the subject, or use
-   * the records of its topic, needs its schemas.
-   */
+  /** Allows reading a subject's schemas if the caller may modify the subject, or may read or write its topic. */
   #impliedRead(caller: Subject, subject: string): Verdict {
     const topic = topicOfSubject(this.#image(), subject);
     const rights = (['write', 'delete', 'alterConfigs'] as const).map((action): Right => ({
@@ -141,15 +139,15 @@ export class AclAuthorizer implements Authorizer {
 
   allowsSome(caller: Subject, action: Action, type: ResourceType): boolean {
     const principals = this.#principalsOf(caller);
-    // First test whether the caller may use an arbitrary resource, as through a wildcard ACL. The
-    // empty name stands for such a resource, because no ACL can have that name.
+    // Shortcut: check the empty resource name. No ACL can have that name, so this passes only if
+    // the caller has blanket access, such as a wildcard ACL.
     if (principals === 'super' || this.allows(caller, action, type, '')) return true;
     const rules = principals
       .flatMap((principal) => this.#index.byPrincipal.get(principal) ?? [])
       .filter((rule) => rule.type === type && applies(rule, action, caller));
     const denials = rules.filter(({ deny }) => deny);
-    // Look for an allow ACL that no deny ACL cancels. Denying the literal name `foo` must not
-    // cancel an allow for the prefix `foo`, so that prefix is tested as the longer name `foo\0`.
+    // Look for an allow ACL that no deny ACL fully covers. An allow for the prefix `foo` is still
+    // useful if only the exact name `foo` is denied, so test it with a longer name, `foo\0`.
     return rules.some(
       ({ deny, name, prefixed }) =>
         !deny && !denials.some((denial) => coversName(denial, prefixed ? `${name}\0` : name)),
@@ -201,8 +199,8 @@ export class AclAuthorizer implements Authorizer {
       allowing.find(([named]) => named === '*' || !denied.some((one) => namesAll(one, named))) ??
       [];
     if (rule !== undefined) return { allowed: true, rule };
-    // No ACL allows the access explicitly. Allow it only if the underlying Kafka topic is open to
-    // everyone, and no MQTT ACL of any user covers these MQTT topics.
+    // No ACL matches, so `allow.everyone.if.no.acl.found` decides. It applies only if no user has
+    // an ACL on these MQTT topics, or on the Kafka topic that stores their messages.
     return ofTopic.allowed && !this.#index.hasMqttRule(filter, forbids) ? ofTopic : NO_RULE;
   }
 
@@ -299,10 +297,7 @@ class RuleIndex {
     return rules;
   }
 
-  /**
-   * Whether any principal has an MQTT ACL for exactly this topic filter, or a wildcard ACL that
-   * matches it. The function `names` decides whether an ACL's filter matches.
-   */
+  /** Whether any user has an MQTT ACL that applies to this topic filter. `names` matches ACLs that have wildcards. */
   hasMqttRule(filter: string, names: typeof namesAll): boolean {
     for (const rule of this.#mqttFilters) if (names(rule, filter)) return true;
     return this.#patterns.has(patternKey('mqttTopic', filter, false));

@@ -15,9 +15,10 @@ type Repeating = 'login' | 'loginFailed' | 'denied' | 'wouldDeny';
 type Facts = Omit<AuditEvent, 'id' | 'timeMs' | 'node' | 'count'>;
 
 /**
- * For each kind of audit event, the time window in which repeats are merged, and the limit for a
- * user's distinct events in it. `login` has higher limits because each gRPC call logs in.
- * `wouldDeny` has them because `relevo acl suggest` needs an event for every missing right.
+ * Rate limits for each kind of audit event. Within `windowMs`, repeats of an event are only
+ * counted, and at most `perUser` distinct events of a user are written. `login` has high values
+ * because every gRPC call logs in. So has `wouldDeny`, because `relevo acl suggest` must see every
+ * missing ACL.
  */
 const LIMITS: Readonly<Record<Repeating, { readonly windowMs: number; readonly perUser: number }>> =
   {

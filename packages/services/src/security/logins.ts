@@ -1,7 +1,7 @@
 /**
- * Authenticates clients, for every protocol. Each attempt is audited. A failed one is answered
- * late, and delays the next attempt for that user from that address. So guessing passwords is slow
- * even for a client that does not wait for the answers.
+ * Authenticates clients of every protocol, and audits each attempt. To slow down password guessing,
+ * a failed login is answered only after a delay. Other attempts for that user from the same address
+ * wait for that delay too, so sending guesses in parallel does not help.
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
@@ -21,7 +21,7 @@ import { ADMIN } from './passwords.ts';
 import type { Passwords } from './passwords.ts';
 import type { Login, Sessions } from './sessions.ts';
 
-/** The largest message of a client that has not logged in. */
+/** The size limit for a message from a client that has not logged in yet. */
 export const LOGIN_BYTES_MAX: number = 64 * 1024;
 /** The time that a new client has to complete its login. */
 export const LOGIN_TIMEOUT_MS = 30_000;
@@ -81,12 +81,15 @@ export class Logins {
     );
   }
 
-  /** Whether the admin of `sasl.admin.password.file` can log in with this mechanism. */
+  /** Whether the built-in user `admin` is configured (`sasl.admin.password.file`) and can use this SASL mechanism. */
   admitsAdmin(mechanism: string): boolean {
     return mechanism !== 'OAUTHBEARER' && this.#deps.passwords.isAdmin(ADMIN);
   }
 
-  /** Rejects with LOGIN_UNAVAILABLE if this node cannot verify logins now, or may be unable to before one completes. */
+  /**
+   * Rejects with LOGIN_UNAVAILABLE if this node cannot verify logins, or its metadata will soon be
+   * too old for that.
+   */
   async checkAvailable(mechanism: string): Promise<void> {
     const { tokens, sessions } = this.#deps;
     if (mechanism === 'OAUTHBEARER') await tokens?.prepare();
@@ -176,10 +179,7 @@ export class Logins {
     return passwords.find(user, mechanism) ?? passwords.decoy(user, mechanism ?? 'SCRAM-SHA-256');
   }
 
-  /**
-   * Completes a password login, or refuses it after a delay. `isRight` tells whether the client
-   * knows the password of this credential.
-   */
+  /** Logs the client in if `isRight` confirms its password. Otherwise rejects, after a delay that slows guessing. */
   async withProof(
     applicant: Applicant,
     mechanism: Mechanism,
@@ -200,8 +200,8 @@ export class Logins {
     const startMs = clock.monotonicMs();
     const exists = passwords.isCurrent(credential);
     const verdict = exists && isRight();
-    // Await only if the verdict is a promise. A needless `await` would let other waiting login
-    // attempts run before a wrong password has set the delay that should hold them back.
+    // Await the password check only if it is asynchronous. A needless `await` would let parallel
+    // guesses be checked before a wrong password has started the delay that holds them back.
     if (verdict instanceof Promise ? await verdict : verdict) {
       return this.#accepted(applicant, mechanism, {
         principal: { kind: 'user', name: user, isAdmin: passwords.isAdmin(user) },
@@ -224,7 +224,7 @@ export class Logins {
     throw refusal;
   }
 
-  /** A token that stands for a login with a password, so that a browser need not keep the password. */
+  /** Issues an expiring bearer token after a password login, so that a browser need not store the password. */
   newTicket({ credential, expiresMs }: Login): {
     readonly token: string;
     readonly expiresMs: number;
@@ -331,8 +331,8 @@ export class Logins {
   }
 
   /**
-   * Waits before a failed login is answered. The delay counts from the start of the check, whose
-   * duration would otherwise tell whether the user exists.
+   * Delays the response to a failed login until a fixed time after the check began. That hides how
+   * long the check took, which could reveal whether the user exists.
    */
   #delay(startMs: number): Promise<void> {
     const { clock, timers } = this.#deps;
@@ -342,7 +342,7 @@ export class Logins {
   }
 }
 
-/** Returns the token's claim of this name. If there is none, reads the name as a path with dots. */
+/** Returns a claim of an OAuth token by its exact name, or else by a nested path such as `realm_access.roles`. */
 const claimAt = (claims: TokenClaims, path: string): unknown =>
   claims[path] ??
   path

@@ -1,7 +1,7 @@
 /**
- * Enforces clients' rate quotas on this broker, with the generic cell rate algorithm. Finished work
- * advances a timestamp for the client by the amount divided by the rate, and the client is
- * throttled until that time. Each protocol handler decides how it makes a client wait.
+ * Enforces clients' rate quotas on this broker, with the generic cell rate algorithm: each client
+ * is throttled until a timestamp that its usage pushes forward. For example, 2 MB at a quota of 1
+ * MB/s adds 2 s. Each protocol handler decides how it makes a client wait.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Counter, Ports } from '@relevo/base/ports';
@@ -11,14 +11,11 @@ import type { Quota, QuotaName, SecurityState } from '@relevo/controller/parts/s
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 
-/**
- * An idle client saves up its quota for this long, and may use that in a burst. Topics are created
- * in larger bursts, so controller mutations get 11 s, as in Kafka.
- */
+/** An idle client may save up this many ms of its quota for a burst. Controller mutations get 11 s, as in Kafka. */
 const BURST_MS = 1000;
 const MUTATION_BURST_MS = 11_000;
 const DELAY_MAX_MS = 300_000;
-/** A new connection that would have to wait longer is refused, as in Kafka. */
+/** A connection that `connection_creation_rate` would delay for longer than this is refused, as in Kafka. */
 const CONNECTION_DELAY_MAX_MS = 1000;
 /**
  * Limit for the clients whose use of a quota is tracked. Above it, the least recently active is
@@ -132,7 +129,7 @@ export function payloadBytes(message: unknown): number {
   return bytes;
 }
 
-/** Lowers a fetch's `maxBytes` to one second of the quota, so that the wait after it is short. */
+/** Caps a fetch's `maxBytes` at what the quota allows per second, so that the client is only briefly throttled. */
 export function limitedFetch(request: unknown, bytesPerSecond: number): unknown {
   if (typeof request !== 'object' || request === null || !('maxBytes' in request)) return request;
   const isWithin = Number(request.maxBytes) > 0 && Number(request.maxBytes) <= bytesPerSecond;

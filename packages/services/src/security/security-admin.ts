@@ -60,10 +60,7 @@ export class SecurityAdmin {
     return this.#deps.access.mode;
   }
 
-  /**
-   * Returns one part of the current security metadata. Credentials include their keys, which must
-   * not be passed on to clients.
-   */
+  /** Returns the cluster's credentials, ACLs, role members or quotas. Never send a credential's keys to a client. */
   async describe<Asked extends Part>(caller: Caller, part: Asked): Promise<SecurityState[Asked]> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, part === 'quotas' ? 'describeQuotas' : 'describeRights', 'cluster');
@@ -95,14 +92,13 @@ export class SecurityAdmin {
       records.filter(({ kind }) => kind !== 'userDeletion').length,
       CHANGES_MAX,
     );
-    // Whether to take the controller's optimistic lock, which invalidates older requests in flight.
-    // Even a revocation that removes nothing takes it, so that a delayed grant cannot apply
-    // afterwards.
+    // Whether this request must make older requests for the same principals fail if they are still
+    // in flight. That applies even to an ACL deletion that matches nothing, because a delayed
+    // request could otherwise create the ACL afterwards.
     const claims =
       records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
-    // Return early if nothing changes, unless the request may be a retry (it has a `changeId`). A
-    // retry still goes to the controller, as the first attempt may not have reached all brokers
-    // yet.
+    // If nothing changes, skip the controller, unless this may be a retry (it has a `changeId`). A
+    // retry must still wait there until all brokers have applied the first attempt's change.
     if (!claims && changeId === '') return;
     const id = changeId || base64(random.bytes(16));
     const outcome = (claims ? controller.for(caller) : controller).alterSecurity(

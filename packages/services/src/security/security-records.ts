@@ -79,10 +79,7 @@ function mechanismNamed(name: string): ScramMechanism {
   );
 }
 
-/**
- * Throws if the user's password cannot be managed through the API: the admin's password comes from
- * a file, and some names are reserved.
- */
+/** Throws if the API may not change this user: its name is reserved, or it is `admin` with a password from a file. */
 export function checkManaged(passwords: Passwords, user: string): void {
   if (passwords.isAdmin(user)) {
     throw new ApiError(
@@ -108,10 +105,7 @@ export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: stri
   return record;
 }
 
-/**
- * Throws for an ACL that can never match a caller. Kafka's protocol accepts such ACLs, but Relevo's
- * own does not.
- */
+/** Throws if the ACL's principal or host can never match a client. Requests in the Kafka protocol skip this check. */
 export function checkCanMatch({ principal, host }: PlainFields<Acl>): void {
   if (!/^(User|Role):./.test(principal) || principal === 'Role:*')
     throw invalid('the principal must be User:NAME, Role:NAME or User:*');

@@ -36,10 +36,7 @@ export interface Login {
 }
 
 export interface Session {
-  /**
-   * The principal for all requests of this session. `Access` recognizes the session by the identity
-   * of this object.
-   */
+  /** The session's principal. Pass this very object with each request, as `Access` uses it to find the session. */
   readonly principal: Principal;
   /** Updates the session after its user has re-authenticated. */
   renew(login: Login): void;
@@ -113,7 +110,7 @@ export class Sessions {
     throw new ApiError(code, message);
   }
 
-  /** Throws if the login no longer holds. */
+  /** Throws if the login's password or token is no longer valid, or this node's metadata is too stale to tell. */
   check(login: Login): void {
     const refusal = this.#refusal(login);
     if (refusal !== undefined) throw refusal;
@@ -127,9 +124,8 @@ export class Sessions {
   }
 
   /**
-   * Logins are refused once this node has not confirmed its metadata for too long. Returns that
-   * error slightly early, so that it does not strike in the middle of a login. Otherwise returns
-   * undefined.
+   * Returns LOGIN_UNAVAILABLE if this node's metadata is too stale to verify logins, or soon will
+   * be. Checking this first keeps a login from failing halfway through its SASL exchange.
    */
   get comingStaleness(): ApiError | undefined {
     return this.#stalenessAfter((1 - LOGIN_PART) * this.#staleMs);

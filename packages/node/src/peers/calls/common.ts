@@ -28,10 +28,7 @@ export interface Caller extends Partial<CallHold> {
   readonly listener: string;
   /** The client's host:port. It is not verified: any proxy may have reported it. */
   readonly address: string;
-  /**
-   * The client's verified IP address, as `canonicalHost` gives it. Brokers below `metadata.version`
-   * 9 do not pass it on.
-   */
+  /** The client's verified IP address, normalized. Missing in forwarded requests below `metadata.version` 9. */
   readonly host?: string;
   /** The id that the client gives itself; empty if it sends none. */
   readonly clientId: string;

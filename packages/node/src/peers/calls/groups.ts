@@ -216,8 +216,8 @@ export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('c
 } satisfies Kinds<PassedOnCalls>);
 
 /**
- * An empty table of inter-broker calls, which exists only because `Coordinators` requires one.
- * Requests to another broker's group coordinator use the separate call `CALL_GROUP`.
+ * An RPC declaration without any calls, which the class `Coordinators` needs for the topic's name.
+ * Requests to another broker's group coordinator are sent with `CALL_GROUP` instead.
  */
 export const GROUP_SHARDS: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
 

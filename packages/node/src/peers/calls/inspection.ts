@@ -21,7 +21,7 @@ import type { Call, Stream } from './schema.ts';
 export interface ClusterEvent {
   readonly kind: EventKind;
   readonly broker: number;
-  /** The topic that the event is about. If there are several, this is the first. */
+  /** The topic that the cluster event concerns, or the first of them if it concerns several. */
   readonly topic?: string | undefined;
   readonly timeMs: number;
   lastMs: number;

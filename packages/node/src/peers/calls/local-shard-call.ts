@@ -1,4 +1,4 @@
-/** A placeholder for coordinators that other brokers call through protobuf methods, and not through JSON calls. */
+/** Declares no JSON calls for a topic's coordinators. Use it if other brokers call them through protobuf instead. */
 import type { CallTable } from '@relevo/coordination/shard';
 import { callByKind } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';

@@ -37,7 +37,7 @@ export interface LoggedMessage extends Message, Source {
 /** The topic, partition and offset at which an MQTT message is stored. */
 export interface Source {
   readonly topic: string;
-  /** The partition, as `TOPIC_ID/NUMBER`. */
+  /** The topic id and the partition number, joined by a slash. */
   readonly partition: string;
   readonly offset: number;
   readonly timestampMs: number;

@@ -35,9 +35,8 @@ export interface ShareMember {
 
 export interface AcquireRequest extends ShareMember {
   /**
-   * The partitions to acquire records from, grouped by priority, highest first. A group is read
-   * only when all earlier groups have no more records. Within a group, the partitions take turns.
-   * Without priorities, there is a single group.
+   * The partitions to acquire records from, as one list per priority, highest first. A list is read
+   * only when all earlier lists have no more records. Partitions of the same priority take turns.
    */
   readonly partitions: readonly (readonly PartitionAddress[])[];
   /** The most records to acquire from all partitions together; at least 1. */

@@ -1,4 +1,4 @@
-/** Calls to the leader of a partition, for clients of another broker. */
+/** Declares the calls with which a broker forwards its clients' writes and reads to partition leaders. */
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type {
   AppendAnswer,
@@ -40,9 +40,9 @@ export interface Deletion extends ClientPartition {
 /** A partition as a client's request names it, which need not exist. */
 export type ClientPartition = PartitionAddress & TopicRef;
 
-/** A topic as a client's request names it, which need not exist. */
+/** Identifies the topic that a client has asked for. That topic may not exist. */
 export interface TopicRef {
-  /** The topic's id; empty if the client has sent a name that no topic has. */
+  /** The topic's id, or empty if the client has asked by name for a topic that does not exist. */
   readonly topicId: string;
   /** The topic's name, if the client has sent one. */
   readonly topic?: string;

@@ -50,10 +50,7 @@ export interface AnySchema {
 }
 
 interface Checker<in out Value> extends AnySchema {
-  /**
-   * Exists only for the compiler, and is never set. It keeps a schema from fitting a wider or a
-   * narrower type.
-   */
+  /** A phantom field that is never set. It makes the compiler require exactly `Value`, not a subtype or supertype. */
   readonly type?: (value: Value) => Value;
 }
 
@@ -133,8 +130,8 @@ export const bytes: Checker<Uint8Array> = scalar('bytes', (value) => value insta
 export const nothing: Checker<undefined> = scalar('absent', (value) => value == null);
 export const never: Checker<never> = scalar('expected', () => false);
 /**
- * The schema of an error code's name. A newer broker may know more codes: the enclosing `object`
- * schema turns those into UNKNOWN_SERVER_ERROR, as happens to unknown error numbers.
+ * The schema of an error code, such as "NOT_COORDINATOR". When an object is validated, any code
+ * that only newer brokers know is replaced with UNKNOWN_SERVER_ERROR.
  */
 export const errorCode: Checker<ErrorCode> = scalar('a code', (value) => typeof value === 'string');
 
@@ -189,9 +186,9 @@ export function object<const Of extends Readonly<Record<string, AnySchema>> | re
       return undefined;
     },
     describe(path) {
-      // A compatibility test fails if a line of this description has changed since the last
-      // release. All required fields are listed on one line, so that adding a required field fails
-      // that test: older brokers would not send the field.
+      // A compatibility test fails if a line of a released schema's description has changed. List
+      // all required fields on one line, so that the test catches a new one, which older brokers
+      // would omit.
       const required = entries.flatMap(([key, field]) => (field.validate(undefined) ? key : []));
       const lines = entries.flatMap(([key, field]) => field.describe(`${path}.${key}`));
       return [`${path}: {${required.toSorted().join()}}`, ...lines];

@@ -30,7 +30,7 @@ export interface Skipped {
 
 export interface Covered extends OffsetRange {
   readonly to: number;
-  /** Why the search got no further in this range, or what it had to skip. */
+  /** Describes an error that stopped the search of this offset range, or made it skip records. */
   readonly error?: string | undefined;
 }
 
@@ -45,8 +45,8 @@ export interface SearchRequest {
   readonly limit: number;
   readonly budgetMs: number;
   /**
-   * If set, records are decoded with this caller's rights before the filter sees them. They are
-   * still returned as they are stored.
+   * If set, records are decoded by their schemas before filtering, and this client's ACLs decide
+   * which schemas may be read. Matching records are still returned undecoded.
    */
   readonly decodeAs?: Caller | undefined;
 }

@@ -23,10 +23,7 @@ export type ShardRequest<Calls extends CallTable<Calls>> = KindRequest<Calls> & 
   readonly partition: number;
 };
 
-/**
- * Declares the calls to the coordinators of an internal topic. The call's name is that of the
- * topic.
- */
+/** Declares the inter-broker RPC to the coordinators of one internal topic. The RPC is named after that topic. */
 export type ShardCall<Calls extends CallTable<Calls>> = Call<
   ShardRequest<Calls>,
   ResponseOf<Calls>

@@ -16,8 +16,8 @@ export interface Span extends Committed {
 }
 
 /**
- * A group's committed offset (`from`), and the time of that commit. The time reveals if the group
- * was later reset to the same offset. Both are -1 if nothing is committed.
+ * A group's committed offset (`from`) in a partition, and the time of the commit, which tells two
+ * commits of the same offset apart. Both are -1 if nothing is committed.
  */
 export interface Committed {
   readonly partition: number;

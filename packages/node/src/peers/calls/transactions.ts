@@ -45,10 +45,7 @@ export type HangingTransaction = NamedPartition &
 /** A transaction coordinator's request to a partition leader to write a marker. */
 export interface OrderedMarker extends PartitionAddress {
   readonly leaderEpoch: number;
-  /**
-   * A sequence number by which the partition leader recognises a delayed duplicate of a marker
-   * request. It rises with each transaction, within one coordinator epoch.
-   */
+  /** Increases with each transaction within a coordinator epoch, so the leader can detect a delayed duplicate. */
   readonly orderId: number;
   readonly marker: TransactionMarker;
 }
