@@ -189,8 +189,7 @@ export class GrpcListener implements Listener {
     const options = { origin, clients: this.#clients, announced: this.#announced };
     this.#accepted.set(session, new AcceptedConnection(session, options));
     session.setLocalWindowSize(WINDOW_BYTES);
-    // Ignore session errors, such as invalid HTTP/2. Without a listener they would crash the
-    // process.
+    // Ignore session errors, such as invalid HTTP/2 data. They end only this one connection.
     session.on('error', () => undefined);
   }
 
