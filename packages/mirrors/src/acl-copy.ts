@@ -137,8 +137,8 @@ function plan(
     topicsOfMirror(image, link.name).flatMap((one) => (followsSource(one) ? [] : one.name)),
   );
   const own = new Set(ownTopics(image, link.name));
-  // The topics whose ACLs are not kept in sync with the source cluster: promoted (no longer
-  // mirrored) topics, and topics that this mirror has never copied.
+  // Topics whose ACLs do not follow the source's, because this mirror no longer copies them or
+  // never did.
   const settled = new Set([...own, ...promoted]);
   const following = new Set(followed.filter((name) => !settled.has(name)));
   const mirrored = new Set([...following, ...promoted]);
@@ -151,8 +151,9 @@ function plan(
   ]);
   const staying = granteesOf(rules.filter((rule) => covers(rule, following)));
   const users = new Set([...moved, ...staying]);
-  // A frozen ACL is no longer kept in sync with the source cluster. A principal's ACLs for groups
-  // and transactional ids freeze once all its mirrored topics are promoted (made writable here).
+  // Whether an ACL no longer follows changes at the source. That applies to the ACLs of topics that
+  // are not being mirrored, and to a user's other ACLs once all of that user's topics have moved to
+  // this cluster.
   const isFrozen = (rule: Acl): boolean =>
     rule.type === 'topic'
       ? isLeftAlone(rule)

@@ -104,9 +104,8 @@ export class Coordinator {
   }
 
   /**
-   * The result of the last sync with the source cluster. Failures are reported as problems while
-   * the mirror is copying, and otherwise as warnings. They are classified on each read, because the
-   * mirror may have been paused or promoted since the sync began.
+   * The result of the last sync with the source cluster. Its failures are reported as problems if
+   * the mirror is copying records now, and only as warnings if the copying is paused or has ended.
    */
   get outcome(): Outcome {
     const { problems, warnings } = this.#outcome;
@@ -241,9 +240,9 @@ export class Coordinator {
   }
 
   /**
-   * Returns the new timeline (identity of the record history) for a mirrored topic, or undefined to
-   * keep it. A source topic gets a new timeline after a failover or restore, for example. The copy
-   * adopts it only if all its partitions still match the source's logs.
+   * Returns the source topic's new timeline if the copy should adopt it, or else undefined. A
+   * timeline identifies a history of records, and changes at a failover or restore. The copy adopts
+   * it only if all its partitions still match the source's logs.
    */
   async #timelineFor(
     copy: LiveTopic | undefined,
@@ -327,10 +326,9 @@ export class Coordinator {
   }
 
   /**
-   * Once the topics being promoted have caught up with the source, moves them to `sealing`, the
-   * last phase before they become writable (invariant X3: a promoted topic has all that the source
-   * had at the last check). All topics change phase atomically, because one application may use
-   * them all. Returns messages about problems that prevent this.
+   * Continues making mirrored topics writable, and returns any problems. Once all these topics have
+   * caught up with the source (invariant X3), it copies their schemas, ACLs and group state a last
+   * time. Then it stops mirroring them in one atomic step, as one application may use them all.
    */
   async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
     const { groupOffsets, aclCopy, schemas, progress, stateImport, image, clock } = this.#deps;

@@ -1,4 +1,4 @@
-/** The mirrors of a broker, and the service that manages them. */
+/** Creates the broker's components that run mirrors and serve the admin operations on them. */
 import { AclCopy } from './acl-copy.ts';
 import type { AclCopyDeps } from './acl-copy.ts';
 import { GroupOffsets } from './group-offsets.ts';

@@ -296,8 +296,8 @@ export class Fetcher {
     const { problem } = copy;
     await copy.take(read, { offset: position.offset, askedMs, limit });
     if (read.highWatermark <= limit) return;
-    // `take` can clear the partition's error. Restore it if the records still wait for their
-    // schemas to be copied: it may be an error of the source's schema registry that persists.
+    // `copy.take` may have cleared the partition's error message. Put it back if the records still
+    // wait for their schemas, because the source's schema registry may still be failing.
     if (position.offset >= limit) copy.problem = problem;
     const next = copy.position()?.offset ?? -1;
     // Records from offset `limit` on cannot be appended until their schemas are copied. Wait for

@@ -246,9 +246,9 @@ export class GroupOffsets {
     fromMs: number,
   ): Promise<SourceGroup[]> {
     const { clock, image } = this.#deps;
-    // While some topics are being promoted (made writable), look for deletions only in those.
-    // OffsetFetch then uses `requireStable`, which withholds offsets with a pending transaction. In
-    // the other topics, such offsets would wrongly appear to be deleted.
+    // If some topics are about to become writable, look for deleted offsets only in those. The
+    // offsets were then fetched with `requireStable`, so `found` may lack offsets of the other
+    // topics that an open transaction is updating. These must not be mistaken for deletions.
     const final = followed.filter(({ phase }) => phase === 'promoting');
     const names = new Map(
       (final.length > 0 ? final : followed).map(({ name, sourceTopicId }) => [

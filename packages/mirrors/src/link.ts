@@ -1,4 +1,4 @@
-/** A mirror as a broker uses it: its decoded definition, and the connections to its source. */
+/** A `Link` combines a mirror's settings with a client for the cluster that it copies from. */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -99,7 +99,7 @@ export function checkDefinition(definition: MirrorDefinition): void {
   );
 }
 
-/** Names the broker that runs the `Coordinator` of every mirror. */
+/** Returns the live broker with the lowest id, which coordinates all mirrors. */
 export const coordinatorOf = (image: ClusterImage): BrokerId | undefined =>
   [...image.brokers.keys()].sort((a, b) => a - b).find((id) => isEligible(image, id));
 

@@ -9,7 +9,7 @@ import type { Entry } from '@relevo/coordination/carried/entries';
 import type { LocalGroups } from './broker-services.ts';
 import type { LocalState } from './state/adoptions.ts';
 
-/** Share group settings that a queue worker stores automatically. They do not count as a user's choice. */
+/** Share group settings that queue workers set by themselves. They do not mean that a user configured the group. */
 const WORKER_DEFAULTS = new Map([
   ['share.auto.offset.reset', 'earliest'],
   ['share.isolation.level', 'read_committed'],
@@ -55,9 +55,10 @@ export async function isOwnGroup(
 }
 
 /**
- * Whether a share group keeps its local settings instead of getting the source's. It does if it
- * reads a writable topic here, or if its settings were customized here. Settings left over from
- * before its topics became mirrors count as outdated, not as customized.
+ * Whether a share group keeps its settings in this cluster, instead of getting the source
+ * cluster's. It does if it reads a writable topic here, or if a user has given it different
+ * settings here. The second reason does not apply if it reads a once writable topic that is now a
+ * mirror.
  */
 export async function keepsSettings(
   deps: LivingHereDeps,
@@ -68,7 +69,8 @@ export async function keepsSettings(
   const image = deps.image();
   if (read.some(({ id }) => !readOnlyTopic(image, id))) return true;
   const copies = new Set(topicsOfMirror(image, mirror).map(({ topicId }) => topicId));
-  // Turning a writable topic into a mirror is recorded as a restore, so `lastRestoreOf` detects it.
+  // Whether the group reads a once writable topic that is now a mirror. The topic's history lists
+  // that change as a restore.
   const hasRejoined = read.some((one) => copies.has(one.id) && lastRestoreOf(one));
   const theirs = new Map(settings);
   const isOwn = ([name, value]: [string, string]): boolean =>

@@ -76,8 +76,7 @@ export class Mirrors {
     const { name, definition = NO_DEFINITION, validateOnly } = request;
     await this.#checkManages(caller);
     const existing = this.#deps.image().mirrors.get(name)?.definition;
-    // Creating the same mirror again succeeds, because a client repeats a call whose answer was
-    // lost.
+    // Succeed if an identical mirror exists: the client may be retrying after a lost response.
     if (!validateOnly && existing && bytesEqual(existing, encodeDefinition(definition)))
       return NO_PLAN;
     checkNewMirror(this.#deps.image(), name);
@@ -241,9 +240,8 @@ export class Mirrors {
   }
 
   /**
-   * Cancels a switchover, and makes the source's topics writable again, except those that are
-   * already writable here. `prepareThaw` is called first, so that a slow cancellation cannot
-   * unblock writes that a later switchover has blocked.
+   * Cancels a switchover, and unblocks writes to the source's topics that are still being mirrored.
+   * It lifts only blocks that existed when it began, so it cannot disturb a later switchover.
    */
   async #cancelSwitch(
     caller: Caller,
@@ -321,8 +319,9 @@ export class Mirrors {
       audit,
     );
     const value = { event: 'rejoin', topics: transitions, problem: '', closes: false };
-    // Omit `caller`: the controller refuses a client request that began before the mirror's last
-    // change, and this request has just made such a change itself. `basis` still ensures the order.
+    // Send this second change without `caller`. The controller refuses a caller whose request is
+    // older than the mirror's last change, which is now the one above. `basis`, the id of that
+    // change, still ensures that no other change comes in between.
     const id = uuidFromBytes(random.bytes(16));
     await changes.alter({ name, basis, id, change: { case: 'transition', value } });
     await this.#untilCreated(plan.topics);
@@ -345,8 +344,8 @@ export class Mirrors {
     }
     const { image } = this.#deps;
     const closes = request.topics.length === 0;
-    // If the request names only topics whose mirroring has stopped, or that the source has deleted,
-    // keep all their records instead of truncating them to the failover point.
+    // A failover normally rolls all topics back to one point in time. Skip that if each of the
+    // named topics has stopped mirroring, or was deleted at the source.
     const areStopped =
       !closes &&
       entries.every((one) => gone.includes(one) || stopReasonOf(image(), one) !== undefined);
@@ -502,7 +501,7 @@ export class Mirrors {
     return answer;
   }
 
-  /** Sends a change of the mirror to the controller, and audits it. Returns the id generated for the change. */
+  /** Sends a change of the mirror to the controller, and writes it to the audit log. Returns the change's id. */
   async #change(
     caller: Caller,
     { name, changeId: basis }: Pick<MirrorEntry, 'name' | 'changeId'>,

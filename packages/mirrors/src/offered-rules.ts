@@ -117,8 +117,8 @@ function withoutOwnSubjects(
     ...mirrored.flatMap((name) =>
       coversName(rule, name) ? { ...rule, name, prefixed: false } : [],
     ),
-    // A prefix or wildcard DENY is replaced here by narrower ones. Add one for each ALLOW that the
-    // original overrode, so that those ALLOWs stay overridden.
+    // The wide DENY is not copied, so add a narrow DENY for each ALLOW that it overrides. For
+    // example, with DENY `a*` and ALLOW `ab*`, add DENY `ab*`.
     ...rules.flatMap((grant) =>
       rule.deny && !grant.deny && coversName(rule, grant.name) && !coversOwn(grant)
         ? { ...rule, name: grant.name, prefixed: grant.prefixed }

@@ -1,8 +1,8 @@
 /**
- * Copies one mirrored partition during one leader epoch. The fetch position is the end of the local
- * log, and all else that a later leader needs is in a checkpoint in the cluster's metadata.
- * Invariants X1 and X2 demand that the copy has only the source's records, at the same offsets, so
- * copying stops whenever that is in doubt.
+ * Copies one partition from the source cluster while this broker leads it in one leader epoch. It
+ * fetches from the local log end, and stores its other progress in the metadata for the next
+ * leader. The copy must have only the source's records, at the same offsets (invariants X1 and X2),
+ * so copying stops whenever that is in doubt.
  */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
@@ -60,10 +60,7 @@ export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'log
   readonly changes: MetadataChanges;
 }
 
-/**
- * The fields of a mirrored partition's checkpoint that change with each fetch, and are stored only
- * now and then.
- */
+/** The parts of a mirrored partition's progress that change with each fetch, and so are saved only now and then. */
 type Observed = Pick<
   MirrorCheckpoint,
   'sourceEndOffset' | 'sourceSeenMs' | 'caughtUpMs' | 'tombstonesUntilMs'
@@ -95,9 +92,10 @@ export class PartitionCopy {
   #isMaintaining = false;
   #retryMs = 0;
   /**
-   * The state of the check, after lost contact, that the source still has the last copied batch.
-   * The source may have been restored from a backup, and reuse the same offsets and leader epochs.
-   * `short`: its high watermark was below that batch, so a normal fetch must check for divergence.
+   * After contact with the source was lost, the last copied batch is compared with the source's, in
+   * case the source was restored from a backup. `short` means that the source's high watermark was
+   * below that batch. The next fetch then starts at the local log end, to see if the logs have
+   * diverged.
    */
   #comparison: 'due' | 'short' | 'done' = 'due';
   #watchedUntilMs = Infinity;
@@ -189,7 +187,7 @@ export class PartitionCopy {
 
   /**
    * Stops the mirroring if the fetched batch at `offset` differs from the local one. `isFull` says
-   * that the fetch response hit its size limit, and so may have omitted this partition's batches.
+   * that the response had batches of some partition, which may have left no room for this one's.
    */
   async compare(
     read: Extract<SourceRead, { kind: 'records' }>,
@@ -470,9 +468,9 @@ export class PartitionCopy {
   }
 
   /**
-   * Returns the partition's state if this broker leads it and may copy now. Copying waits while a
-   * replica that could become leader may have a longer log, because the mirror's checkpoint must
-   * stay valid for that log too.
+   * Returns the partition's state if this broker leads it and may append to it now. That needs
+   * enough in-sync replicas, and certainty that no possible future leader has a longer log.
+   * Otherwise the progress that the mirror saves could be wrong for that leader.
    */
   #log(): LedPartition | undefined {
     const led = this.#deps.partitions.led(this.#at);

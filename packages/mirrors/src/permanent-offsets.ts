@@ -1,7 +1,7 @@
 /**
  * Recognizes the source's committed offsets that must never expire, such as those of connectors.
- * Sources flag them only from metadata.version 17 on, so they are also guessed from group names and
- * commit metadata. A wrong guess just keeps an offset until its group commits here or is deleted.
+ * Sources before metadata.version 17 do not mark them, so group names and commit metadata serve as
+ * hints. A false match only keeps an offset until its group commits in this cluster or is deleted.
  */
 import { isMarkedPermanent } from '@relevo/coordination/groups/offset-codec';
 import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';

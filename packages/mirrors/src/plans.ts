@@ -29,7 +29,7 @@ import type { SourceMetadata, SourceTopic } from './source/source.ts';
 
 const NAMES_SHOWN = 5;
 const SHORT_TOMBSTONES_MS = 3600_000;
-/** Durability settings are not mirrored, as they depend on the cluster. They are only suggested to the operator. */
+/** Topic settings for durability. They are not copied; the operator is shown a command that would set them. */
 const DURABILITY = /^(min\.insync\.replicas|unclean\.leader\.election\.enable|flush\.mode)=/;
 
 export interface PlansDeps extends RunningMirrorDeps, OpenResourcesDeps, SourcePorts {

@@ -148,8 +148,8 @@ export class SchemaCopy {
     this.#progress.set(link.name, progress);
     if (link.registry !== undefined)
       await this.#atAnyUrl(link.name, link.registry, (get) => this.#round(link, get, progress));
-    // The mirror has no schema registry now, but may have had one: clear the setting that marks
-    // subjects as copied by it.
+    // The mirror does not copy schemas. If it did earlier, remove its name from the subjects that
+    // it copied.
     else
       for (const subject of subjectNames(image).filter((one) => mirrorOf(image, one) === link.name))
         await this.#commit(link, subject, { ...NO_CHANGE, settings: new Map([[COPIED_BY, '']]) });

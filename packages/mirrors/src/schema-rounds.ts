@@ -68,11 +68,11 @@ export class SchemaRounds {
     return coordinatorOf(this.#deps.image()) ?? this.#deps.nodeId;
   }
 
-  /** Runs the next schema sync locally. It never forwards to another broker, since that could deadlock. */
+  /** Runs the next schema sync on this broker. Rejects if another broker has become the mirror's coordinator. */
   #nextHere(): Promise<readonly string[]> {
     const { timers, nodeId } = this.#deps;
     this.#next ??= this.#turns.run(async () => {
-      // Sleep in short steps, because promoting a topic shortens the pause between schema syncs.
+      // Sleep in short steps: `#waitMs` drops when an operator asks to make the topics writable.
       while (this.#waitMs > 0) await sleep(timers, Math.min(this.#waitMs, PAUSE.minMs));
       this.#next = undefined;
       if (this.#coordinator === nodeId) return (this.#last = this.#round());
@@ -95,8 +95,8 @@ export class SchemaRounds {
   }
 
   /**
-   * Waits for the next schema sync, and returns true. If that sync is the first to fail or be slow,
-   * returns false instead, so that the caller can go on with the records that need no schema.
+   * Waits for the next schema sync, and returns true. When syncs begin to fail or be slow, it
+   * returns false once, so that the caller can go on with the records that need no schema.
    */
   nextInTime(): Promise<boolean> {
     const done = this.next().then(() => true);
@@ -109,10 +109,10 @@ export class SchemaRounds {
   }
 
   /**
-   * Returns the offset up to which fetched `batches` may be appended. That is normally `copiedTo`,
-   * below which all records' schemas are copied. It extends to the first record with a schema id if
-   * schema syncs are slow, or if the topic is compacted: its copy must keep up with the source's
-   * compaction, or no consistent failover is possible.
+   * Returns the offset up to which the fetched `batches` may be appended. Normally that is
+   * `copiedTo`: the schemas of all earlier records have been copied. If schema syncs are slow,
+   * appends may go on until a batch needs a schema. The same holds for compacted topics, which
+   * cannot fail over consistently if the source compacts records before they are copied.
    */
   async limitOf(batches: Uint8Array, copiedTo: number, isCompacted: boolean): Promise<number> {
     if (copiedTo === Infinity || !(this.#isLate || isCompacted)) return copiedTo;

@@ -108,8 +108,8 @@ export async function deniedGroups({ source }: Link, names: readonly string[]): 
 
 /**
  * Fetches the groups' committed offsets in `topics` from the source. `final` names the topics whose
- * mirroring is about to end. An offset of theirs that is pending in an open transaction is reported
- * in `failures`, because no later call would copy it.
+ * offsets are fetched for the last time. If an open transaction is updating an offset in one of
+ * those, that is added to `failures`, because no later call would copy the update.
  */
 export async function fetchOffsets(
   { source }: Link,

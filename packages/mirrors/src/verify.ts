@@ -1,6 +1,7 @@
 /**
- * Compares mirrored topics with their source, one partition at a time. The ranges and first batches of many partitions
- * are fetched together, so a small partition needs no request of its own. `comparison/compare-logs.ts` has the rules.
+ * Compares mirrored topics with their source, one partition at a time, using `compareLogs`. The
+ * start and end offsets and first batches of many partitions are fetched together, so a small
+ * partition needs no request of its own.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, brokerId, partitionName } from '@relevo/base/ids';
@@ -37,10 +38,7 @@ const RETRY_MS = 60_000;
 const FIRST_RETRY_MS = 5_000;
 const READ_BYTES = 4 * 1024 * 1024;
 const PARTITIONS_PER_REQUEST = 100;
-/**
- * Limit for the comparisons of one partition. It is compared again if retention or compaction may
- * have interfered.
- */
+/** The most attempts to compare one partition. Concurrent retention or compaction can spoil an attempt. */
 const ATTEMPTS_MAX = 10;
 
 export interface VerifyDeps extends CursorDeps {
@@ -197,8 +195,8 @@ class Verification {
   }
 
   async #prepare(tasks: readonly Task[]): Promise<void> {
-    // Read the copy's log start offset first. It trails the source's, so reading it second could
-    // make the copy seem ahead of the source.
+    // Read the copy's log start offset before the source's. Both can advance between the two reads,
+    // and in the other order the copy could seem to have deleted records that the source still has.
     const ownStarts = await this.#offsets('copy', tasks, 'earliest');
     const starts = await this.#offsets('source', tasks, 'earliest');
     const ends = await this.#offsets('source', tasks, 'latest');
@@ -208,9 +206,9 @@ class Verification {
       const checkpoint = checkpointOf(image, entry.topicId, report.partition);
       const { finalOffset, stopReason, startOffset: copiedFrom } = checkpoint;
       const isPromoted = image.mirroredTopics.get(entry.topicId)?.phase === 'promoted';
-      // The source may have deleted records that the copy lacked when the verification began. That
-      // proves a loss only if mirroring is paused or has ended, because a running mirror may have
-      // copied them in between.
+      // If the source's log starts after the copy's end offset, the records in between seem lost.
+      // But that end offset was read earlier, so this is certain only if mirroring is paused or has
+      // ended.
       const standsStill = entry.phase === 'promoted' || isPaused(image, this.#link, entry.name);
       const maySkip =
         copiedFrom < 0 || copiedFrom >= start || this.#link.followsLogStart(entry.name);

@@ -1,13 +1,12 @@
 /**
  * Compares an offset range of two logs that are compacted independently. Records at the same offset
  * must be equal. If only one log has a record, its key is tracked as a "suspect" until both logs
- * have a later committed record with that key. At the end of the range:
+ * have a later committed record with that key. At the end of the range, a log may lack:
  *
- *     only one log has                 that is no difference if the other log
- *     a suspect's last value           has replaced it after the range
- *     a suspect's last tombstone       has no older value, which a second pass checks
- *     a record of an open transaction  has aborted or replaced it after the range
- *     a marker                         has no record of its transaction
+ *   - a key's last value, if it has a newer record with that key after the range;
+ *   - a key's last tombstone, if it has no older value of the key, which a second pass checks;
+ *   - a record of an open transaction, if that record is aborted or replaced after the range;
+ *   - a transaction marker, if it has no record of that transaction.
  *
  * If there are too many suspects, the keys are split by their digests, and each half gets its own passes.
  */
@@ -177,9 +176,9 @@ class Pass {
     const key = this.#suspectAt(cursor);
     source.note(cursor, key);
     for (const one of copy.note(cursor, key) ?? (key === undefined ? [] : [key])) {
-      // Stop tracking a key once both logs have the same latest record for it, unless an open
-      // transaction has written the key too. That transaction's record may be older, and must not
-      // be mistaken for the latest when it commits.
+      // Stop tracking a key once both logs have the same latest record for it. But keep tracking it
+      // while an open transaction has written the key: when that commits, its record must be
+      // compared with the tracked one to tell which is newer.
       if (
         copy.of(one).offset <= (this.#suspects.get(one) ?? -1) ||
         source.isOpen(one) ||
@@ -231,8 +230,8 @@ class Pass {
   }
 
   /**
-   * Checks whether the log `side` may lack the `missing` records just because it was compacted.
-   * Returns undefined if so: each record was aborted, or is followed by a newer one with its key.
+   * Checks whether compaction is the reason why one log (`side`) lacks the `missing` records.
+   * Returns undefined if so, that is, if each was aborted or has a newer record with the same key.
    */
   async #explain(side: Side, missing: Missing[]): Promise<Finding | undefined> {
     if (missing.length === 0) return undefined;

@@ -29,8 +29,9 @@ export class LastValues {
   }
 
   /**
-   * Records the cursor's record as the latest of `key`. A transactional record stays pending until
-   * its marker. If the cursor is at a commit marker, returns the keys that the transaction wrote.
+   * Tracks the record at the cursor as the latest of `key`. A record of a transaction counts only
+   * when the cursor reaches the commit marker. That call returns the keys which the transaction
+   * wrote.
    */
   note({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
     const open = this.#transactionOf(header);

@@ -93,8 +93,8 @@ export async function planSwitch(
     const behind = topics.filter(({ lag }) => lag > 0).map(({ name }) => name);
     const mayCatchUp = behind.length > 0 && blockers.length === 0;
     if (mayCatchUp && deps.clock.monotonicMs() < untilMs) continue;
-    // Records are mirrored only after their schemas, so the lag may be due to the pause between
-    // schema syncs. That pause is short in a real switchover, so await a sync and measure again.
+    // The missing records may only be waiting for the next sync of schemas. A real switchover would
+    // start that sync early, so do not count this delay: wait for the sync, and measure again.
     if (mayCatchUp && rounds-- > 0) {
       await mirror.schemas.next().catch((error: unknown) => blockers.push(problemOf(error)));
       untilMs = deps.clock.monotonicMs() + CATCH_UP_MS / SCHEMA_ROUNDS;
@@ -143,9 +143,9 @@ export async function freeze(
 }
 
 /**
- * Returns a function that makes the source's frozen (read-only) topics writable again. That
- * function undoes only freezes made before `prepareThaw` was called, and rejects if the source was
- * unreachable at that time.
+ * Returns a function that unblocks writes to the source's topics after a cancelled switchover. It
+ * lifts only blocks that were set before this call, and rejects if this call could not reach the
+ * source.
  */
 export async function prepareThaw(
   link: () => Link,
@@ -179,8 +179,8 @@ async function changeFreeze(
     ? "the mirror's user needs the right AlterConfigs on it"
     : failed.errorMessage;
   const text = `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`;
-  // Only the error of a dry run (`check`) may be retriable. A real request makes the source's
-  // topics read-only, and a retry could do that after the operator has cancelled the switchover.
+  // Mark the error as retriable only in a dry run (`check`). Retrying a real request could make the
+  // source's topics read-only after the operator has cancelled the switchover.
   throw new SourceError(
     change === 'check' ? refusalText(errorCodeOf(failed.errorCode), text) : text,
   );

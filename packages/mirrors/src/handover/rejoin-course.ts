@@ -53,8 +53,8 @@ export async function courseOf(
   const offsets = await deps.reachable(wanted);
   return logs.map(({ partition, startOffset, endOffset }) => {
     const rewindTo = offsets[partition] ?? -1;
-    // Work out why a log is truncated to 0, for the operator. Open transactions are the cause only
-    // if the last stable offset was 0 when the clusters diverged. Otherwise compaction is.
+    // Choose the reason to show if the whole log is discarded. If it had records below its last
+    // stable offset when the clusters diverged, only compaction can force those out.
     const hasStablePart = (cut.stables[partition] ?? cut.ends[partition] ?? 0) > 0;
     const why = reasons[partition] ?? (hasStablePart ? WHY_WHOLE.compaction : undefined);
     const whyWhole = rewindTo === 0 && (cut.ends[partition] ?? 0) > 0 ? why : undefined;
@@ -108,9 +108,9 @@ async function compareWithSource(
     return { starts: [], reasons: [] };
   const settings = topicSettings((await settingsOf(source, found))(name).config);
   const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
-  // If the source removed a tombstone before it was mirrored, the deleted key would live on here.
-  // So copy from scratch if the clusters diverged more than half of `delete.retention.ms` ago. The
-  // other half is a margin for catching up.
+  // After `delete.retention.ms`, the source may drop tombstones that this cluster has not seen, so
+  // their keys would never be deleted here. Copy from scratch if half of that time has passed since
+  // the clusters diverged. The other half is left for catching up.
   if (isCompacted(settings) && clock.wallMs() - cut.timeMs > settings.deleteRetentionMs / 2)
     return { starts, reasons: logs.map(() => WHY_WHOLE.tombstones) };
   const expires = !isCompacted(settings) && settings.retentionMs >= 0;

@@ -48,8 +48,8 @@ export async function planRejoin(
   const own = [...image.topicsById.values()].filter(
     ({ id, name, internal }) => !internal && link.selectsTopic(name) && !readOnlyTopic(image, id),
   );
-  // `planDefinition` validates only topics that are new to the mirror. Hide the entries of promoted
-  // (formerly mirrored) topics from it, so that they count as new.
+  // `planDefinition` skips topics that were mirrored in the past and are writable now. They are to
+  // be mirrored again, so remove them from its metadata, which makes it check them as new topics.
   const mirroredTopics = new Map(
     [...image.mirroredTopics].filter(([, { phase }]) => phase !== 'promoted'),
   );
@@ -171,8 +171,8 @@ function cutBetween(
   if (topic.partitions.length > partitions)
     return `it has ${topic.partitions.length} partitions here: first add as many at the source`;
   let timeMs = timeline.ancestors.at(-1)?.id === own.id ? successor.promotedMs : -1;
-  // If this cluster took the topic over in a failover, the logs diverged at the time that the
-  // failover rolled back to. `lastCut` has that time, and is still valid if its offsets match.
+  // If an earlier failover moved the topic to this cluster, the two logs diverged at the time to
+  // which it rolled back. Use that time if the failover (`lastCut`) ended at the same offsets.
   if (
     own.ancestors.at(-1)?.id === timeline.id &&
     lastCut?.isConsistent === true &&

@@ -4,8 +4,9 @@
  * becomes a mirror had no such limit, and may have to truncate further:
  *
  *   - Transactions that were open when the clusters diverged may have ended differently in each.
- *     Compaction and uploads depend on that outcome, so their records are copied again.
- *   - Compaction past that point may have removed any earlier record, so all are copied again.
+ *     Compaction and uploads depend on that outcome, so those transactions are fetched again.
+ *   - If the log was compacted past the truncation offset, a truncated record may have replaced any
+ *     earlier one. So the whole log is fetched again.
  *
  * A replica that is down is not asked. If it has compacted too far, it is rebuilt from its leader.
  */
@@ -25,9 +26,9 @@ export interface RewindOffsetsDeps {
 }
 
 /**
- * Returns for each partition the highest offset up to `wanted` to which its log can be truncated. A
- * -1 in `wanted` means no truncation, and is returned as is. Call it while the topic awaits the
- * truncation, and retry if it rejects. With `plannedCut`, it is a dry run that can be made earlier.
+ * Returns the offset to which each partition's log can safely be truncated: the one in `wanted`, or
+ * a lower one. In both lists, -1 means no truncation. Retry if it rejects. The topic must be
+ * waiting for its truncation, except in a dry run, for which `plannedCut` is given.
  */
 export async function rewindOffsets(
   deps: RewindOffsetsDeps,

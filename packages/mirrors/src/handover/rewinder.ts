@@ -134,8 +134,8 @@ export class Rewinder {
     const topics = all.map((one, at) => {
       const { ends = [], savedRecords = 0 } = results.get(one) ?? {};
       const notes = at === 0 ? abridged([...this.#notes], NOTES_MAX) : [];
-      // The topic's records and the imported group offsets must be from the same time. They may not
-      // be if the topic was deleted and restored during the failover.
+      // Report a failover as consistent only if records and group offsets were rolled back to the
+      // same time. The times can differ if the topic was deleted and restored during the failover.
       const isConsistent =
         one.cut.isConsistent &&
         isWhole &&

@@ -1,11 +1,10 @@
 /**
- * Backs up "stranded" records in a separate topic before a mirror truncates a log. These are the
- * records past the failover point, and those of transactions that the failover aborted but that
- * continued in this log. Records that this log shows as aborted are left out.
+ * Saves "stranded" records in a backup topic before a mirror truncates a log. Stranded records are
+ * those after the offset to which a failover rolled back, and those of transactions that the
+ * failover left incomplete. Records that this log shows as aborted are not saved.
  *
- * When a former primary becomes a mirror, records that both clusters have may be truncated and
- * fetched again. This "old copy" goes to another topic: it is needed only if the source is lost
- * meanwhile.
+ * A former primary that becomes a mirror may also have to truncate records that both clusters have.
+ * This "old copy" is saved in another topic, in case the source is lost before it is fetched again.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -52,9 +51,9 @@ const SETTINGS: ReadonlyMap<string, string> = new Map([
 const TIERING = /^(remote\.storage\.enable|local\.retention\.(ms|bytes))$/;
 
 /**
- * Which part of a log is saved to a backup topic before it is truncated and mirrored again: the
- * whole log, or the tail from the first transaction that was open at the failover. The two use
- * separate topics: a retry may switch to `whole`, and could not insert records before a saved tail.
+ * How much of a log is backed up before it is truncated and fetched again: all of it, or only its
+ * tail. Each kind has its own backup topic, because a retry may need the whole log, and its earlier
+ * records could not be inserted before a tail that is already saved.
  */
 type OldCopy = 'whole' | 'tail';
 

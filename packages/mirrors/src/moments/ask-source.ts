@@ -35,8 +35,8 @@ export async function askSource(
     if (errorCode === 0) return SourceAnswerCodec.decode(authBytes);
     if (errorCodeOf(errorCode) === 'UNSUPPORTED_VERSION') return undefined;
     const text = `the source answers: ${errorMessage}`;
-    // Never mark a failed thaw (making source topics writable again) as retriable. A new switchover
-    // may have blocked their writes meanwhile, and a retry would undo that.
+    // A request to unblock writes to the source's topics (a "thaw") must not be retried: a new
+    // switchover may have blocked them again meanwhile. So do not mark its error as retriable.
     const isThaw = question.thawAfter !== undefined;
     throw new SourceError(isThaw ? text : refusalText(errorCodeOf(errorCode), text));
   } catch (error) {

@@ -1,8 +1,7 @@
 /**
- * Gives a former primary its first failover point ("moment") when it becomes a mirror. Its logs
- * have not changed since the switchover, so its own groups, queues and MQTT sessions still match
- * them. That state is stored before mirroring overwrites it, for a failover while the mirror is
- * catching up.
+ * When a former primary cluster becomes a mirror, this saves its own end offsets, groups, queues
+ * and MQTT sessions. If the new source fails before the mirror has caught up, a failover rolls back
+ * to this snapshot (a "moment").
  *
  * This is not possible if the logs must be truncated, because the state refers to the removed
  * records.
@@ -27,8 +26,8 @@ export interface FirstMomentDeps extends OwnStateDeps, StoredStateDeps {
 }
 
 /**
- * Stores this cluster's own end offsets and group state as the point that a failover would return
- * to. Idempotent. Call it only while the logs get no appends, and if they need no truncation.
+ * Saves this cluster's end offsets and group state, so that a failover can roll back to them.
+ * Idempotent. The logs must get no appends during the call, and must need no truncation.
  */
 export async function keepFirstMoment(
   deps: FirstMomentDeps,

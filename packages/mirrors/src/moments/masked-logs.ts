@@ -1,6 +1,7 @@
 /**
- * Serves a filtered view of the coordinators' internal topics to a remote mirror that may not fetch
- * them. It sees only the state of groups that it may describe, for topics that it may read.
+ * Lets a mirror in another cluster read `__consumer_offsets` and similar topics without the right
+ * to fetch them. It gets only the records about groups that it may describe and topics that it may
+ * read.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -115,8 +116,9 @@ export class MaskedLogs {
     const byStorage = new Map(stored.map((one) => [one.storageName, lastNameOf(one)]));
     const shows = (group: string, name: string | undefined): boolean =>
       access.allows(caller, 'describeGroup', 'group', group) &&
-      // A permanently deleted topic has no name left to check ACLs against. Allow its share group
-      // records: they reveal only offsets, and the remote mirror needs the tombstones among them.
+      // The name is undefined if the topic was deleted for good, so its ACLs cannot be checked.
+      // Show the share group's records anyway: they reveal only offsets, and the mirror needs their
+      // tombstones.
       (name === undefined || access.allows(caller, 'fetch', 'topic', name));
     const showsQueue: Mask['showsQueue'] = (group, topicId) => shows(group, byId.get(topicId));
     const shown = stores.filter(

@@ -1,8 +1,7 @@
 /**
  * Maintains a mirror's failover point, or "moment": the source's end offsets and group state at one
- * time. It runs with the mirror's coordinator:
- *
- *     read from the source ──> pending ──(the copy has all its records)──> in the metadata
+ * time. The mirror's coordinator reads moments from the source regularly, and stores each in the
+ * metadata once the local logs have all records up to its offsets.
  *
  * A failover truncates the logs to the last stored moment, so local compaction and deletion must
  * not pass its offsets. A topic that has no moment yet uses the source's current offsets as that
@@ -37,7 +36,7 @@ import type { StoredStateDeps } from './stored-state.ts';
 const READ_EVERY_MS = 2_000;
 const RETRY_MS = 500;
 const CHECK_EVERY_MS = 250;
-/** Limit for the failover points that wait for their records to be copied. Above it, every second is dropped. */
+/** The most snapshots of the source's offsets to keep while the copy catches up. Above this, half are dropped. */
 const PENDING_MAX = 32;
 const LATE_AFTER_MS = 30_000;
 /**
@@ -72,7 +71,7 @@ export class MomentKeeper {
   #names: readonly string[] | undefined;
   #readMs = 0;
   #reachedMs: number;
-  /** Since when the mirror has been trying to catch up with a new failover point; Infinity if it is not. */
+  /** When the mirror began to wait for its logs to reach newer offsets of the source; Infinity if it is not waiting. */
   #waitingMs = Infinity;
   #obstacle = '';
 
@@ -84,7 +83,7 @@ export class MomentKeeper {
     this.#reachedMs = deps.clock.monotonicMs();
   }
 
-  /** Status messages, which say if the point that a failover would roll back to is too old. */
+  /** Messages for the mirror's status, for example that a failover would have to roll back too far. */
   get findings(): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
     const { clock, image } = this.#deps;
     const { warnings } = this.#reader;
@@ -148,8 +147,8 @@ export class MomentKeeper {
     const entries = this.#copied();
     this.#names = undefined;
     const moment = await this.#reader.read([...asked], false);
-    // Start over if the source has gained a topic since the list was made. The offsets just read
-    // lack that topic, so a failover to them could keep only part of a transaction.
+    // List the source's topics again, and start over if there is a new one. The offsets just read
+    // do not cover that topic, so a failover to them could keep only part of a transaction.
     this.#names = await this.#listNames(mirror);
     const appeared = this.#names.find((name) => !asked.has(name));
     if (appeared !== undefined) {
@@ -164,9 +163,10 @@ export class MomentKeeper {
   }
 
   /**
-   * Lists the source's topics whose offsets go into a failover point: those being mirrored or yet
-   * to be created here. A topic that the mirror no longer selects is included so that its group
-   * offsets stay current, but not if it has a leaderless partition, which would fail the request.
+   * Lists the topics whose offsets are requested from the source: the mirrored ones, and those that
+   * will be mirrored. Topics that were later excluded from the mirror stay on the list, to keep
+   * their group offsets current, unless a partition has no leader: that would fail the whole
+   * request.
    */
   async #listNames({ name: mirror, isClosed }: MirrorEntry): Promise<string[]> {
     const metadata = await this.#link.source.metadata();
@@ -182,7 +182,7 @@ export class MomentKeeper {
     );
   }
 
-  /** Stores in the metadata the newest failover point whose records have all been copied. */
+  /** Finds the newest snapshot of the source's offsets that the copy has reached, and stores it for a failover. */
   async #check(mirror: MirrorEntry): Promise<void> {
     const { selectsTopic } = this.#link;
     const { clock } = this.#deps;
@@ -192,8 +192,8 @@ export class MomentKeeper {
     const entries = new Map(this.#entries().map((one) => [one.name, one]));
     const rejoined = this.#copied().filter(({ cut }) => cut);
     const isReached = (moment: Pending): boolean => {
-      // Skip a failover point that is missing a topic which has become a mirror since. It would
-      // have no group offsets for that topic.
+      // Skip this snapshot of the source if a local topic became a mirror after it was taken,
+      // because it has no group offsets for that topic.
       if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
       const behind = [...moment.topics.values()].filter((topic) => {
         if (!selectsTopic(topic.name)) return false;
@@ -227,16 +227,17 @@ export class MomentKeeper {
   }
 
   /**
-   * Forbids local compaction and deletion past the source's latest known offsets, so that a
-   * failover can still truncate to later offsets. This is done for topics that have no such limit
-   * yet, or a very old one. Returns whether any topic got a new limit.
+   * Stops local compaction and deletion at the source's last known offsets, so that a failover can
+   * still roll back to any later offsets. Sets this limit for topics that have none, and moves it
+   * for all topics if the mirror has been behind for too long. Returns whether it changed any
+   * limit.
    */
   async #holdTopics(mirror: MirrorEntry): Promise<boolean> {
     const nowMs = this.#deps.clock.monotonicMs();
     const latest = this.#pending.at(-1);
     if (latest === undefined) return false;
-    // Time during which the source is unreachable does not count (`#readMs` is the last contact).
-    // The local logs do not grow then, so blocking their cleanup costs no disk space.
+    // Measure the wait only up to the last answer from the source (`#readMs`). While the source is
+    // down, the local logs do not grow, so delaying their compaction and deletion does no harm.
     const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
     const topics = this.#copied()
       .filter((one) => isOverdue || one.moment === undefined)

@@ -33,7 +33,7 @@ export interface Moment {
 
 /** Reads failover points from a mirror's source. Calls must not overlap. */
 export class MomentReader {
-  /** Why a Relevo source cannot report its end offsets and group state as of one instant. */
+  /** If the source is Relevo but cannot give a consistent snapshot of offsets and groups, these say why. */
   warnings: readonly string[] = [];
   readonly #link: Link;
   readonly #deps: MomentReaderDeps;
@@ -67,8 +67,8 @@ export class MomentReader {
     this.#exact ??= new SourceState(this.#link, this.#deps);
     const { changes, committed, isExact, hasPendingOffsets } = await this.#exact.advance(answer);
     for (const [key, value] of changes) this.#changes.set(key, value);
-    // Compaction of the source's internal topics has made the read incomplete. Retry at once if
-    // this is the last read before the topics become writable (`isFinal`).
+    // The group state is incomplete if the source compacted its internal topics during the read.
+    // Retry at once if this is the last read before the mirrored topics become writable.
     if (!isExact && isFinal && attempt < FINAL_READS_MAX)
       return this.read(topics, isFinal, attempt + 1);
     if (!isExact) throw new SourceError("the source has just compacted its coordinators' logs");

@@ -2,12 +2,12 @@
  * Takes a snapshot of this cluster's offsets (a "moment"), as a failover point for a cluster that
  * mirrors it. Any broker can do so, in three round trips to the partition leaders:
  *
- *     prepare   They get the same metadata, and show that they are well.
- *     hold      They stop their high watermarks, and report them.
- *     release   They confirm that the high watermarks still stood.
+ *     prepare   Each leader catches up with the metadata, and confirms that it is ready.
+ *     hold      Each leader pauses its high watermarks, and reports them.
+ *     release   Each leader confirms that they have stayed paused, and lets them advance again.
  *
- * So all the offsets were current at one time, as those of a restore point. Appends and replication
- * go on meanwhile; acknowledgements wait for one round trip.
+ * So all the offsets were current at the same instant. Appends and replication go on meanwhile, but
+ * producers' acknowledgements wait for one round trip.
  */
 import { overDistance } from '@relevo/base/distance';
 import type { DistanceDeps } from '@relevo/base/distance';

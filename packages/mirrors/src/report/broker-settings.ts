@@ -46,7 +46,7 @@ export interface LocalSettings {
 /** The settings of one of the source's brokers. A value is null if it is hidden or not set. */
 export type BrokerSettings = ReadonlyMap<string, string | null>;
 
-/** Returns no settings if the source does not tell them. */
+/** Reads the settings of one of the source's brokers. The result is empty if the request fails. */
 export async function brokerSettingsOf(
   source: Source,
   { nodes: [node = 0] }: SourceMetadata,

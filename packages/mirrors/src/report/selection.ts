@@ -45,7 +45,7 @@ export function splitApplications(
     const advice = `add ${shellOption('topics', missing.join())}`;
     if (groups.includes(group) || missing.length < own.length)
       return `${who} uses selected topics, but would lack internal topics here: ${advice}`;
-    // A source connector's output topics are unknown, so it may be unrelated to this mirror.
+    // The topics that a source connector writes to are unknown, so warn only with an "if".
     return missing.some((name) => name.endsWith(POSITIONS_SUFFIX))
       ? `if ${who} writes to selected topics, it would start from the beginning here: ${advice}`
       : [];

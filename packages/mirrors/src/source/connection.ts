@@ -35,7 +35,7 @@ export interface SourcePorts extends Pick<
   'sockets' | 'timers' | 'clock' | 'random' | 'cryptography'
 > {
   readonly sourceLogins?: SourceLogins | undefined;
-  /** The setting `mirror.aws.identity.hosts`. */
+  /** The hosts at which a mirror may log in with this broker's own AWS credentials (`mirror.aws.identity.hosts`). */
   readonly awsIdentityHosts?: readonly string[];
 }
 

@@ -73,9 +73,8 @@ export class KafkaSource implements Api.Source {
   /** The address that is tried first for calls that any broker can answer. */
   #preferred: string | undefined;
   /**
-   * Set when the source cluster's metadata has named a wrong leader. The broker that supplied the
-   * metadata (`#preferred`) may be cut off from its cluster, so the next request that any broker
-   * can answer selects a broker anew.
+   * True if the source broker that is asked for metadata may be out of date, for example because it
+   * named a wrong leader. The next metadata request then tries the next broker in turn.
    */
   #isStale = false;
   #turn = 0;

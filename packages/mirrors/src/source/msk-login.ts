@@ -1,7 +1,7 @@
 /**
- * The SASL mechanism AWS_MSK_IAM: one JSON message with the parameters of a signed request. Whoever
- * receives it can use it for 15 minutes. So the brokers sign with their own identity only for hosts
- * that their configuration lists, and that a CA of the machine vouches for.
+ * The SASL mechanism AWS_MSK_IAM, which logs in with one signed JSON message. Whoever receives that
+ * message can reuse it for 15 minutes. So a broker signs with its own AWS credentials only for
+ * hosts that its configuration lists, and whose certificate comes from a system CA.
  */
 import { messageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';

@@ -84,8 +84,8 @@ export interface SourcePartition {
 }
 
 /**
- * Which offset to look up: the log start, the last stable offset, the high watermark, or the first
- * record from a wall time on, which gives Infinity if there is none.
+ * Which offset to look up: the log start, the last stable offset, or the high watermark. A number
+ * is a timestamp, and finds the first record at or after it, or Infinity if there is none.
  */
 export type SourceBound = 'earliest' | 'stable' | 'latest' | number;
 

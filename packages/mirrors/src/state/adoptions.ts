@@ -23,7 +23,7 @@ const PHASES = ['mirroring', 'promoting', 'rewinding', 'rejoining'] as const;
 
 /** Access to this broker's coordinators. An internal topic name, like `__consumer_offsets`, selects the kind. */
 export interface LocalState {
-  /** Resolves when all that this broker's coordinators have accepted so far is committed. */
+  /** Resolves when the pending writes of this broker's coordinators are committed. */
   readonly flush: () => Promise<void>;
   /** Creates the internal topic unless it exists. */
   readonly create: (topic: string) => Promise<void>;
@@ -34,7 +34,7 @@ export interface LocalState {
     adoption: Adoption,
     check: () => void,
   ) => Promise<void>;
-  /** Lists the ids under which a share coordinator stores delayed jobs, each with its group and topic. */
+  /** Lists a share coordinator's stores of delayed jobs, each with its id, group and topic. */
   readonly stores: (partition: number) => Promise<ShareCalls['stores'][1]>;
   /** The ids of the topics in which a queue has state. */
   readonly topicsOfQueue: (group: string) => Promise<readonly string[]>;

@@ -13,7 +13,7 @@ import { fetchOffsets, listGroups, refusal } from '../source-groups.ts';
 import type { ListedGroup, SourceGroup } from '../source-groups.ts';
 import { SourceError, UnsupportedApi } from '../source/source.ts';
 
-/** Permanent errors in reading a share group. They only cause a warning, or mirroring could never be completed. */
+/** Errors in reading a share group that no retry can fix. They cause a warning instead of blocking the mirror. */
 const LASTING = ['GROUP_AUTHORIZATION_FAILED', 'GROUP_ID_NOT_FOUND', 'UNSUPPORTED_VERSION'];
 
 interface InexactStateDeps {

@@ -10,7 +10,7 @@ import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-conf
 import type { Source } from '../source/source.ts';
 
 const MINUTE_MS = 60_000;
-/** For how long after a group offset has vanished at the source the mirror looks for proof of its deletion. */
+/** How long to remember a group offset that has vanished at the source, in case it turns out to have been deleted. */
 const WATCH_MS = MINUTE_MS;
 const RETENTION = 'offsets.retention.minutes';
 const BROKER_RESOURCE = 4;
@@ -31,7 +31,7 @@ interface Read {
 }
 
 export class OffsetDeletions {
-  /** How long each group offset had been unchanged when the source removed it. Known only for Relevo sources. */
+  /** For each group offset that a Relevo source has removed: the time from its last change to its removal. */
   loggedIdleMs: ReadonlyMap<string, number> = new Map();
   readonly #seen = new Map<string, Sighting>();
 

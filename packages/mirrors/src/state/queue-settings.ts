@@ -1,8 +1,7 @@
 /**
- * Copies the settings of queues (share groups) from the source cluster. A queue's settings are
- * copied when the first of its topics is promoted (made writable here). Queues without topics or
- * local settings get theirs at the mirror's first promotion. A queue that is already in use in this
- * cluster keeps its local settings.
+ * Copies the settings of queues (share groups) from the source cluster, when the first of a queue's
+ * mirrored topics becomes writable here. If a queue has no topics and no settings here, they are
+ * copied when any topic first does. A queue that is in use in this cluster keeps its settings.
  */
 import { ApiError } from '@relevo/base/errors';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -38,8 +37,8 @@ export async function carrySettings(
     (one) => one.phase !== 'promoted',
   );
   const entries = new Map(ofType(all, 'settings').map((one) => [one.group, one]));
-  // Warn of share groups that have settings here but none at the source. Entries without a `store`
-  // are skipped: they were read with Kafka requests, which do not show a group's settings.
+  // Warn of share groups that have settings here but none at the source. Skip entries without a
+  // `store` field: they come from standard Kafka requests, so their settings are unknown.
   for (const group of groupsOf(queues.filter(({ store }) => store !== undefined)))
     if (!entries.has(group) && image().groupSettings.has(group))
       findings.push({ text: KEPT, subject: group });

@@ -146,8 +146,8 @@ export class StateImport {
   }
 
   /**
-   * Lists the topics, offset ranges and groups for which state is imported. All topics must be in
-   * the same mirror phase. Topics whose source id is in `capped` end at their local high
+   * Lists the topics, offset ranges and groups that an import covers. All topics must be in the
+   * same mirror phase. For the source topic ids in `capped`, the ranges end at the local high
    * watermarks.
    */
   async #scopeOf(
@@ -157,7 +157,8 @@ export class StateImport {
   ): Promise<StateScope> {
     const { image, offsets, freshness } = this.#deps;
     const changeId = image().mirrors.get(mirror)?.changeId ?? '';
-    // A stale image could lack an internal topic, whose coordinators would then be left out.
+    // Stale metadata could lack a topic like `__consumer_offsets`, so the import would skip its
+    // coordinators.
     await freshness.untilCurrent();
     const bounds = topics.map(async (entry) => {
       const { topicId, phase } = entry;

@@ -38,7 +38,7 @@ interface Tail {
   offset: number;
   lastEpoch: number;
   end: number;
-  /** The replay must reach this offset to be complete: it has missed compacted records that later ones replace. */
+  /** The rebuilt state is incomplete before this offset, because compaction has removed earlier records. */
   exactFrom: number;
   /** When reading of this partition began, or last caught up with its target offset. */
   currentMs: number;
@@ -58,7 +58,7 @@ export class StateLogs {
     this.#deps = deps;
   }
 
-  /** Whether the replay can continue to the end offsets in `stateTopics`. If not, it must start over. */
+  /** Whether reading can continue to the end offsets in `stateTopics`. False if it is past them or has lost records. */
   leadsTo({ stateTopics }: SourceAnswer): boolean {
     const ends = new Map(stateTopics.map((one) => [one.id, one.ends]));
     return (
