@@ -59,7 +59,7 @@ export class ArchiveChecker {
   readonly #world: World;
   readonly #clusters = new Map<Watched, Roots>();
   readonly #pins: Roots = new Map();
-  /** The archive generation and id of each topic that was erased from the restore points. */
+  /** The topics that were erased from the backups, each as the id of the cluster's archive plus the topic id. */
   readonly #erased = new Set<string>();
 
   constructor(world: World, store: SimulatedStore) {
@@ -68,7 +68,7 @@ export class ArchiveChecker {
     store.listeners.add((request) => this.#requested(request));
   }
 
-  /** Starts checking a cluster. Restored clusters must descend from the first cluster that was watched. */
+  /** Starts checking a cluster. Call it for the original cluster before any that is restored from its backups. */
   watch(cluster: Watched): void {
     let checked = cluster.image;
     this.#clusters.set(cluster, new Map());
@@ -120,8 +120,9 @@ export class ArchiveChecker {
     const own = [...this.#clusters.keys()].find(({ hosts }) => hosts.includes(host))?.image.archive
       ?.generation;
     const [folder, name, topicKey = ''] = key.split(/[/-]/);
-    // A cluster may change only objects under its own id (`generation`). A new cluster writes to
-    // `clusters/` before that id is in its metadata, so there only other clusters' ids are wrong.
+    // A cluster may change only objects whose key has the id of its own archive (`generation`). In
+    // `clusters/`, allow unknown ids too: a new cluster writes there before its metadata has the
+    // id.
     const isOwn =
       folder === 'clusters'
         ? [...this.#clusters.keys()].every(
@@ -205,7 +206,8 @@ export class ArchiveChecker {
     const seed = walk.seed(pointer);
     if (seed !== undefined) {
       const [first = cluster] = this.#clusters.keys();
-      // Find the extra records that the restore appended to fence old clients.
+      // A restore may append records that fence old clients. Find them, as the original log lacks
+      // them.
       const fences = walk.blocks(seed).find(({ extent }) => extent?.key === pointer.seed?.key);
       partitions.restored(
         at,
@@ -219,8 +221,8 @@ export class ArchiveChecker {
     const isCompacted = topic.config.get('cleanup.policy')?.includes('compact') === true;
     const what = `the upload of ${partitionName(labelOf(topic), partition)}`;
     const stored = walk.batches(pointer);
-    // Skip the comparison if an operator has truncated the partition since this upload. The upload
-    // then still lists the removed records, until the next leader replaces it.
+    // Skip the comparison if an operator has truncated the log since the upload. The object store
+    // keeps the truncated records until the next leader replaces the upload.
     if (listsRewound(pointer)) return;
     checkCopy(what, stored, below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
@@ -250,7 +252,7 @@ export class ArchiveChecker {
     });
     const origin = this.points.get(image.archive?.restoredFrom ?? '');
     for (const topic of image.topicsById.values()) {
-      // Skip a topic that was restored individually: it may not have existed yet at this point.
+      // Skip a topic that was restored on its own, because it may be newer than this restore point.
       const [epoch] = lastRestoreOf(topic) ?? [];
       const cameWithCluster = origin?.partitions.some(
         (each) => each.topicId === topic.id && each.partition === 0 && each.leaderEpoch === epoch,
@@ -319,7 +321,7 @@ function checkCopy(
 
 /**
  * Returns the ids of the producers whose first transaction marker at or after offset `end` is a
- * commit. An upload that stops at `end` lacks those markers, but compaction may have acted on them.
+ * commit. Compaction may already treat their records below `end` as committed.
  */
 function committedLater(commits: readonly Commit[], end: number): Set<number> {
   const producers = new Set<number>();

@@ -24,7 +24,7 @@ const HEAD_PREFIX_BYTES = 5;
 type Uploads = Pick<PartitionBackup, 'manifest' | 'startOffset'> &
   Partial<Pick<PartitionBackup, 'tail'>>;
 
-/** Erasing a topic from backups rewrites each `tails/` object without it. Lists the rewritten copies of `key`. */
+/** Lists the copies of the object `key` that were written to erase a topic's records from it. */
 export const redactedCopies = (store: SimulatedStore, key: string): string[] =>
   key.includes('/tails/') ? store.keys(`${key.replace('/tails/', '/redacted/')}/`) : [];
 

@@ -9,7 +9,7 @@ export interface Commit {
   readonly batch: Uint8Array;
   /** When the high watermark passed this batch. */
   readonly atMs: number;
-  /** True if a truncation has cut this empty batch's offset range, so that its header may differ between replicas. */
+  /** True for a batch without records that a truncation has shortened. Its header may differ between replicas. */
   readonly isShortened?: boolean;
 }
 
@@ -83,7 +83,7 @@ const show = (record: PlainRecord | undefined): string =>
     ? 'nothing'
     : `${JSON.stringify(record.value?.slice(0, 20))} at offset ${record.offset}`;
 
-/** Decompresses a gzip batch synchronously, unlike the product, because a checker must finish within its event. */
+/** Decompresses a gzip batch. It is synchronous, so that the simulation cannot move on during a check. */
 function uncompressed(batch: Uint8Array): Uint8Array {
   if (readBatchHeader(batch).compression === 'none') return batch;
   const plain = Buffer.concat([

@@ -34,7 +34,7 @@ export class Damage {
     this.olderCopies.delete(id);
   }
 
-  /** Whether damage exempts a replica from checks. A wiped broker is exempt until it registers its new directory. */
+  /** Whether the checks skip a replica because its disk was damaged, or was wiped and is not registered again yet. */
   excuses({ broker, disk, dataDir }: ReplicaOnDisk, registeredDirectory: string): boolean {
     if (!this.has(broker)) return false;
     const file = disk.lookup(`${dataDir}/meta.properties`);

@@ -1,6 +1,6 @@
 /**
- * Reads the files that would survive a power cut, without copying them. The checkers ask at every commit,
- * so a file that has only grown is read on from where the last call ended.
+ * Reads the file contents that would survive a power cut, without copying them. This happens at
+ * every commit, so results are cached: if a file has only grown, just the new bytes are parsed.
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
@@ -79,7 +79,7 @@ export function readSegment(file: GrowingBytes): {
   return read;
 }
 
-/** The journal of a data directory, as a start would read it. */
+/** Parses the part of a data directory's write-ahead journal that would survive a power cut. */
 export function durableJournal(root: DirectoryNode): JournalReader {
   const files = numberedFiles(root, journalNumber);
   const known = journals.get(root);

@@ -71,8 +71,8 @@ export function holdsBatch(
   { name, topicId, deletedEnd = 0 }: CheckedLog,
   header: Uint8Array,
 ): boolean {
-  // If an operator's truncation is in the middle of emptying this log, its files prove nothing.
-  // Return true only for batches that are known to be deleted anyway.
+  // An operator's truncation may be halfway through deleting this log's files. Then treat the log
+  // as empty, which is acceptable only for batches that were deleted or tiered anyway.
   const directory = durableDirectory(disk, directoryOf(dataDir, name));
   if (durableText(directory, REWIND_FILE)?.includes('emptying') === true)
     return baseOffsetAt(header) < deletedEnd;
@@ -83,7 +83,7 @@ export function holdsBatch(
   if (next <= start) return true;
   const found = batches[batches.findLastIndex((batch) => nextOffsetAt(batch) < next) + 1];
   if (found === undefined) return false;
-  // Compaction may have removed this batch, but must have kept the last one of its leader epoch.
+  // Compaction may have removed the batch. Accept a later one of the same leader epoch instead.
   if (next <= compactedBelow) return leaderEpochAt(found) === leaderEpochAt(header);
   return bytesEqual(found.subarray(0, header.length), header);
 }
@@ -92,7 +92,7 @@ export function holdsBatch(
 export const durableEnd = (disk: SimulatedDisk, dataDir: string, name: string): number =>
   durablePartition(disk, dataDir, name)?.end ?? 0;
 
-/** The log in a directory. Segments below `logStart` are ignored: a power cut may bring back some that were deleted. */
+/** Reads a log's synced batches. Ignores segments below `logStart`, which a power cut may have undeleted. */
 export function durableLog(
   directory: DirectoryNode | undefined,
   logStart: number,
@@ -189,7 +189,7 @@ function replayed(
   }
   const isOwn = ({ segment }: Entry): boolean => (segment ?? 0) === base;
   for (const entry of entries.slice(replay.applied)) {
-    // Replay the entry unless the file has the same bytes. A CRC check would miss a lost base
+    // Replay the entry unless the file has its bytes. Compare them all: the CRC omits the base
     // offset.
     if (isOwn(entry) && !bytesEqual(file.view(entry.position, endOf(entry)), entry.records)) {
       if (entry.position !== replay.position || position < file.size)

@@ -1,6 +1,6 @@
 /**
- * What the members of a group did with each record. Fails as soon as a partition has two owners, or a record is skipped or
- * overtakes another one with the same key.
+ * Tracks which records the members of a consumer group have processed. Fails as soon as a partition
+ * has two owners, or a record is skipped or overtakes another one with the same key.
  */
 
 /** A record whose value is `KEY NUMBER`. The numbers of a key follow one another from 1 on; some may be repeated. */

@@ -37,13 +37,13 @@ export type AnomalyKind =
   | 'lost-write'
   /** Acknowledged, but a consumer that read past it did not get it. */
   | 'unseen'
-  /** Read at two offsets. */
+  /** The same record was read at two different offsets. */
   | 'duplicate'
   /** One offset has two values, or a value is not at its acknowledged offset. */
   | 'inconsistent-offsets'
   /** Read, but never sent. */
   | 'phantom'
-  /** Read, but its send failed. */
+  /** A consumer read a record whose send was reported as failed. */
   | 'failed-yet-read'
   /** A producer's later send comes before an earlier one. */
   | 'nonmonotonic-send'

@@ -1,4 +1,4 @@
-/** Checks each cluster image that any node applies (K4, K6, K8). */
+/** Checks that all nodes apply the same cluster metadata, and that it is valid (invariants K4, K6, K8). */
 import { partitionName } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';

@@ -5,7 +5,7 @@
  */
 import type { LogLine } from '../world/world.ts';
 
-/** A broker logs this line about a replica of its own. */
+/** The message that a broker logs when one of its own replicas goes offline. */
 const OFFLINE = 'a replica is offline';
 
 /** Events by which a broker reports damage of its own. */
@@ -47,8 +47,8 @@ export class LogLineChecker {
       if (known.has(name)) yield `L4: ${process} reported twice that ${name} is offline`;
       known.add(name);
     } else if (event === 'replica roles changed') {
-      // After becoming leader or follower, a replica may rightly be reported offline a second time.
-      // So forget the earlier reports: of the listed partitions, or of all if none are listed.
+      // A replica that has become leader or follower may be reported offline again, so forget its
+      // earlier report. If the log line names no partitions, forget the reports of all replicas.
       if (Array.isArray(partitions)) for (const each of partitions) known.delete(String(each));
       else known.clear();
     } else if (event === 'a partition directory was set aside') {

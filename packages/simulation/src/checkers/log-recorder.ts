@@ -1,4 +1,7 @@
-/** Records each batch when a broker writes it to its disk. So the checkers know when it was written, and what compaction has removed. */
+/**
+ * Keeps a copy of each batch that a broker writes to its disk, with the time of the write. The
+ * checkers can then see batches that compaction or retention has since removed.
+ */
 import { utf8Decode } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
@@ -85,12 +88,12 @@ export class LogRecorder {
     return [...this.#batches.keys()];
   }
 
-  /** The topic was purged, so a new one may get the name of this partition. */
+  /** Forgets the batches of a permanently deleted partition, because a new topic may reuse its name. */
   forget(partition: string): void {
     this.#batches.delete(partition);
   }
 
-  /** All that any leader has written, even if it was truncated later. */
+  /** Returns all batches that any leader has written to the partition, even those truncated later. */
   appended(partition: string): Appended[] {
     return [...(this.#batches.get(partition)?.values() ?? [])];
   }
@@ -164,7 +167,7 @@ export function watchAppends(
 
 /** Calls `listener` at each fsync after which some entries of the write-ahead journal are gone for good. */
 export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
-  /** The journal files and directories with discarded entries, each with a test for whether that is on disk yet. */
+  /** For each path with a pending removal of journal entries: a function that tells if the removal is durable. */
   const awaited = new Map<string, () => boolean>();
   disk.writeListeners.add((path, bytes) => {
     const file = JOURNAL.test(path) ? disk.lookup(path) : undefined;
@@ -181,7 +184,7 @@ export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void)
     if (operation === 'remove' && JOURNAL.test(path))
       awaited.set(parentOf(path), () => disk.image.durable(partsOf(path)) === undefined);
     if (operation !== 'datasync' && operation !== 'syncDirectory') return;
-    // Report each sync until the discarding is really on disk, since one sync may not be enough.
+    // Call the listener at each fsync until the removal of the journal entries is durable.
     if (awaited.get(path)?.() === false) listener();
     else awaited.delete(path);
   });

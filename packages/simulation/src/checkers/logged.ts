@@ -12,7 +12,7 @@ export interface Batch {
   readonly offset: number;
   readonly nextOffset: number;
   readonly leaderEpoch: number;
-  /** The producer id, or -1 for none. `spansOf` treats all batches with a producer as transactional. */
+  /** The producer id, or -1 for none. The checkers assume that a batch with a producer id is transactional. */
   readonly producerId: number;
   readonly producerEpoch: number;
   /** The sequence number of the batch's first record, or -1 if it has none. */
@@ -35,7 +35,7 @@ export interface LoggedBatch extends Batch, Times {}
 
 export interface CoordinatorState {
   readonly transactionalId: string;
-  /** Kafka's name of the state. `Dead`: the id has expired. */
+  /** Kafka's name of the transaction state, such as `Ongoing`. `Dead` means that the transactional id has expired. */
   readonly state: string;
   readonly producerId: number;
   readonly producerEpoch: number;

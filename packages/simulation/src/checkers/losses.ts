@@ -11,7 +11,7 @@ import type { UncleanElection } from './partition-checker.ts';
 
 export interface LossySend {
   readonly value: string;
-  /** With `all` the producer is idempotent. With `leader` it sends one record at a time. */
+  /** The producer's `acks` setting, where `leader` means acks=1. Only the producer with `all` is idempotent. */
   readonly acks: 'all' | 'leader';
   outcome: SendOutcome;
   receipt?: { readonly offset: number; readonly leaderEpoch: number };

@@ -54,7 +54,7 @@ interface Ledger extends PartitionAddress {
   sequences: Sequences;
   /** For each leader epoch, the broker process that has committed records as its leader. */
   readonly leaders: Map<number, PartitionIo>;
-  /** The lowest replication factor during each leader epoch. A leader with stale metadata may still use it. */
+  /** The lowest replication factor in each leader epoch. The leader may not have heard that it was raised. */
   readonly factors: Map<number, number>;
   end: number;
   isTrimmed: boolean;
@@ -63,7 +63,7 @@ interface Ledger extends PartitionAddress {
   /** The last leader epoch before an operator last rewound (truncated) the partition, or -1 if none did. */
   rewoundEpoch: number;
   commits: Commit[];
-  /** The committed batches just before each unclean election or rewind, keyed by the leader epoch after it. */
+  /** For each unclean election or operator truncation, by its new leader epoch: the batches committed until then. */
   readonly formerCommits: Map<number, readonly Commit[]>;
   /** The batches restored from a backup. They move to `commits` once the high watermark has passed them all. */
   seed?: readonly Commit[] | undefined;
@@ -83,12 +83,12 @@ export class PartitionChecker {
   > = new Set();
   readonly #deps: PartitionCheckerDeps;
   readonly #ledgers = new Map<string, Ledger>();
-  /** The partitions whose uncleanly elected replica does not lead yet. Its recovery may still drop batches. */
+  /** The partitions whose winner of an unclean election does not lead yet, and may still lose batches in recovery. */
   readonly #awaitingLeader = new Set<Ledger>();
   readonly #brokers = new Map<number, PartitionIo>();
   /** By broker, partition and offset: the batches that it has written there, newest first. */
   readonly #written = new Map<string, Uint8Array[]>();
-  /** The positions of batches that an earlier release wrote. Their producer ids are not checked. */
+  /** The batches that an earlier release wrote, as in `orders-0@17`. Their producer ids are not checked. */
   #inherited = new Set<string | undefined>();
 
   constructor(deps: PartitionCheckerDeps) {
@@ -122,7 +122,7 @@ export class PartitionChecker {
     }
   }
 
-  /** Returns the broker's batch at an offset. If it has written several there, the one still on its disk wins. */
+  /** Returns the batch that the broker wrote at an offset. Of several, it prefers the one that is still on disk. */
   #batchAt(broker: number, name: string, offset: number): Uint8Array | undefined {
     const batches = this.#written.get(`${broker} ${name}@${offset}`) ?? [];
     const replica = this.#deps.replicas[broker];
@@ -148,7 +148,11 @@ export class PartitionChecker {
       ledger.seed ??= batches.map((batch) => ({ batch, atMs: this.#deps.nowMs() }));
   }
 
-  /** All committed batches, even deleted ones. Losses to unclean elections after `leaderEpoch` are ignored. */
+  /**
+   * Returns all batches that the partition has committed, including those deleted by retention.
+   * With `leaderEpoch`, it also includes those lost in the first unclean election or truncation
+   * after it.
+   */
   commits(
     { topicId, partition }: PartitionAddress,
     leaderEpoch: number = Infinity,
@@ -258,7 +262,7 @@ export class PartitionChecker {
     return hasRemotePart(pointer) && nextOffsetAt(header) <= pointer.endOffset;
   }
 
-  /** Records an unclean election: the model drops all committed batches but the first `kept`. */
+  /** Records an unclean election in which only the first `kept` committed batches have survived. */
   #takeBack(ledger: Ledger, kept: number, leaderEpoch: number): void {
     this.#keepOnly(ledger, ledger.commits.slice(0, kept));
     if (leaderEpoch === uncleanEpochOf(ledger)) ledger.uncleanElections.pop();
@@ -280,7 +284,7 @@ export class PartitionChecker {
       if (!this.#awaitingLeader.has(ledger)) yield* this.#checkElectable(ledger, rule);
   }
 
-  /** Checks a broker's answers to reads: as a leader (P7), and as a follower if it has a rack (P8). */
+  /** Reads from a broker, and checks that it returns no stale end offset and no uncommitted record. */
   probe(broker: number): void {
     const io = this.#brokers.get(broker);
     const rack = this.#deps.image().brokers.get(brokerId(broker))?.rack;
@@ -402,7 +406,8 @@ export class PartitionChecker {
     const needsId = producerId >= 0 && !isCopied && !this.#inherited.has(place);
     if (needsId && !isProducerIdIssued(this.#deps.image(), producerId))
       yield `I0: ${place} has the producer id ${producerId}, which nobody was given`;
-    // Check sequences only while no records were deleted, since that makes a log forget producers.
+    // Stop checking sequences once records were deleted: the broker may then forget a producer's
+    // sequence.
     if (!ledger.isTrimmed && !isCopied)
       yield* ledger.sequences.next(place, { ...header, offset, sequence });
     ledger.end = header.nextOffset;

@@ -4,7 +4,7 @@
  */
 interface Change<Value> {
   readonly calledMs: number;
-  /** Infinity while it is unknown whether the change happened. */
+  /** When the write was confirmed, or Infinity if it has not been yet. */
   doneMs: number;
   readonly value: Value;
 }

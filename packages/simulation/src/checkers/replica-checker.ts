@@ -1,4 +1,4 @@
-/** Reads partition logs straight from simulated disks and compares the replicas (P1). */
+/** Reads partition logs straight from simulated disks, and checks that the replicas are equal (invariant P1). */
 import { assert } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';

@@ -31,7 +31,7 @@ export class Revocations {
   /** The brokers that need not have the current change of the access rules yet, since they were fenced during it. */
   readonly #excused = new Set<number>();
 
-  /** `boundMs` after its commit, an access change must hold even on nodes that have not received it. */
+  /** `boundMs` is how long a node may keep granting revoked access if it has not heard of the revocation. */
   constructor(boundMs: number) {
     this.#boundMs = boundMs;
   }

@@ -1,4 +1,4 @@
-/** Checks the sequence numbers and producer epochs along one log (I1, I2, I3). */
+/** Checks that in a log, no producer skips or repeats a sequence, or returns to an old epoch (invariants I1 to I3). */
 import type { Batch } from './logged.ts';
 
 type Numbered = Pick<Batch, 'offset' | 'nextOffset' | 'producerId' | 'producerEpoch' | 'sequence'>;

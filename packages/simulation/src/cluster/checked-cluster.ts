@@ -1,4 +1,4 @@
-/** The cluster of all scenarios: production nodes, the checkers that watch them, and the wait for their health. */
+/** A simulated cluster with the invariant checkers attached, and with helpers that wait until it is healthy. */
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
@@ -98,7 +98,7 @@ export class CheckedCluster extends SimulatedCluster {
     this.damage.wiped(id);
   }
 
-  /** Stops the members cleanly, one after the other. */
+  /** Shuts the cluster's nodes down cleanly, one after the other. */
   async stopAll(): Promise<void> {
     for (const id of this.members)
       await this.world.within(`node ${id} has stopped`, WITHIN_MS, this.stop(id));
@@ -162,13 +162,13 @@ export class CheckedCluster extends SimulatedCluster {
     return this.replicasOf(name).filter(({ broker }) => !this.damage.injured.has(broker));
   }
 
-  /** How the replicas of a partition differ below `end` (P1). */
+  /** Describes how the replicas of a partition differ below the offset `end`. Empty if they are equal. */
   differences(topic: string, partition: number, end: number): string[] {
     const replicas = this.replicasOf(partitionName(topic, partition));
     return compareReplicas(replicas, topic, partition, end).map((text) => `P1: ${text}`);
   }
 
-  /** The recorded partitions with an open transaction, or with records that are not replicated. */
+  /** Describes the partitions known to `recorder` whose last stable offset is below their log end. */
   unstable(): string[] {
     return this.recorder.partitions.flatMap((name) => {
       const { lastStableOffset = -1, logEndOffset } = this.leaderOf(name) ?? {};

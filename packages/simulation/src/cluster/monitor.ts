@@ -19,7 +19,7 @@ export class Monitor {
   readonly lines: LogLineChecker = new LogLineChecker();
   readonly quorum: QuorumChecker;
   readonly partitions: PartitionChecker;
-  /** Called with each image of each node. */
+  /** Called whenever a node applies new cluster metadata, with the node's id and that metadata. */
   readonly imageListeners: Set<(id: number, image: ClusterImage) => void> = new Set();
   readonly #world: World;
   readonly #cluster: SimulatedCluster;

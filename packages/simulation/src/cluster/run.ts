@@ -41,7 +41,7 @@ export function check(holds: boolean, otherwise: string): void {
   if (!holds) throw new Error(otherwise);
 }
 
-/** Throws if there are anomalies, with the first ones of each kind. */
+/** Throws if `found` has any anomaly. The error message lists the first few of each kind. */
 export function report(found: Iterable<string>): void {
   const anomalies = [...found];
   if (anomalies.length === 0) return;

@@ -215,7 +215,7 @@ export class SimulatedCluster {
     );
   }
 
-  /** Why these nodes are not ready, in their own words. */
+  /** Returns a message with the reason for each of these nodes that is not ready. */
   unready(ids: readonly number[]): string[] {
     return ids.flatMap((id) => {
       const node = this.process(id).alive ? this.node(id) : undefined;

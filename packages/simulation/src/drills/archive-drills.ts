@@ -58,7 +58,7 @@ async function createCompacted({
   };
 }
 
-/** Creates restore points while three leaders keep committing. Each leader hears of a point at another time. */
+/** Takes backups while three leaders keep committing. Each backup must be consistent across the partitions. */
 async function busyPoints({ world, client, prng }: Drill): Promise<void> {
   await client.admin.createTopic({ topic: TOPIC, assignment: [[0], [1], [2]] });
   const stops = Array.from({ length: 12 }, (_, at) => {
@@ -73,7 +73,7 @@ async function busyPoints({ world, client, prng }: Drill): Promise<void> {
   await Promise.all(stops.map((stop) => stop()));
 }
 
-/** The only copy of a batch is damaged for a while. A reader must wait until it is intact again. */
+/** A batch that exists only in the object store is corrupt for a second. A consumer must get the correct one. */
 async function damagedRange(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   const store = defined(cluster.store, 'the store');
@@ -143,7 +143,7 @@ async function latePointer(drill: Drill): Promise<void> {
   await untilUploaded(drill);
 }
 
-/** An unclean leader lacks records that are in the store. It must not use their offsets again. */
+/** An unclean election picks a leader that lacks some tiered records. It must not reuse their offsets. */
 async function shortUncleanLeader(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2], {
     ...TIERED,

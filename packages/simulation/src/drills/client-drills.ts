@@ -1,4 +1,4 @@
-/** Drills of what clients see. */
+/** Scripted failures that check the responses which producers and consumers get. */
 import { defined } from '@relevo/base/assert';
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
@@ -54,7 +54,7 @@ async function staleFetch(drill: Drill): Promise<void> {
   }
 }
 
-/** A replaced leader reaches the controller again, but cannot apply metadata. It must not answer reads (P7). */
+/** A replaced leader reaches the controller, but gets no new metadata. It must still refuse fetches. */
 async function unawareLeader(drill: Drill): Promise<void> {
   const [controller, old, next] = drill.roles();
   await drill.createTopic([old, next, controller]);
@@ -75,7 +75,7 @@ async function unawareLeader(drill: Drill): Promise<void> {
   check(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
 }
 
-/** The coordinator fails while a member is silent. The member may use its partitions until its session ends (G1). */
+/** A group's coordinator dies while a member is paused. The member must stay in the group until its session ends. */
 async function silentMember(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);
@@ -110,7 +110,7 @@ async function lostAnswer(drill: Drill): Promise<void> {
   await Promise.all([sent, drill.within('the consumer has read all', reading)]);
 }
 
-/** A leader dies before its ack arrives. The producer retries before any follower has fetched from the new leader. */
+/** A leader dies before the producer gets its ack. The retry reaches a new leader that a follower cannot reach. */
 async function earlyRepeat(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   drill.world.network.setBlocked('broker-1', 'client', true);
@@ -121,7 +121,7 @@ async function earlyRepeat(drill: Drill): Promise<void> {
   await sent;
 }
 
-/** A leader restarts with records missing. It must not answer ListOffsets before it knows its follower's log end. */
+/** A leader restarts without records that its follower still has. ListOffsets must not return the shorter end. */
 async function shortLogEnd(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2]);
   await drill.send(3);
@@ -187,7 +187,10 @@ async function earlierLogStart(drill: Drill): Promise<void> {
   await Promise.all([failOver(), drill.within('the consumer gets a record', read())]);
 }
 
-/** A leader epoch starts with an aborted transaction. A group must be able to resume right after it (C2). */
+/**
+ * A consumer group commits right after an aborted transaction that began a new leader epoch. The
+ * next member must resume there without a truncation error.
+ */
 async function commitAfterMarkers(drill: Drill): Promise<void> {
   const { client } = drill;
   await drill.createTopic([1, 2, 0]);
@@ -200,7 +203,7 @@ async function commitAfterMarkers(drill: Drill): Promise<void> {
   await drill.within('the transaction ends', Promise.allSettled([aborted]));
   const last = `v${drill.acknowledged}`;
   await drill.send();
-  // Leaving the loop commits everything before the last record.
+  // The consumer stops at the last record without finishing it, so it commits that record's offset.
   const readToLast = async (): Promise<void> => {
     const options = { group: 'billing', topics: [TOPIC], from: 'earliest' } as const;
     for await (const { value } of client.consumer({ ...options, onTruncation: 'error' }))

@@ -25,7 +25,10 @@ async function flipAtRest(
   await drill.boot(id);
 }
 
-/** A bit flip raises a voter's count of a peer's restarts. The peer's disk must not be taken for an old backup. */
+/**
+ * Voters count each other's restarts, to detect a disk that was restored from an old copy. A bit
+ * flip in that count must not make a healthy voter look outdated.
+ */
 async function damagedPeerStarts(drill: Drill): Promise<void> {
   await drill.createTopic([0, 1, 2]);
   const [leader, follower] = drill.roles();
@@ -40,11 +43,12 @@ async function damagedPeerStarts(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** The topic id of a replica's directory becomes another valid one. The replica must be copied again. */
+/** A bit flip changes the topic id stored in a replica's directory. The broker must fetch the replica again. */
 async function damagedTopicId(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const { id } = defined(drill.cluster.image.topicsByName.get(TOPIC), 'the topic');
-  // This bit turns a letter into the other case.
+  // Find a letter in the topic id. Flipping its bit 5 changes its case, so the id stays
+  // well-formed.
   const letter = (text: string): number => text.indexOf(id) + id.search(/[a-z]/i);
   await flipAtRest(drill, 2, `${TOPIC}-0/partition.metadata`, letter, 5);
   await drill.untilWhole();

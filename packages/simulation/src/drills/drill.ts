@@ -123,7 +123,7 @@ export class Drill {
     return [leader, (leader + step) % 3, (leader + 2 * step) % 3];
   }
 
-  /** Resolves when these brokers serve. */
+  /** Starts these brokers, and waits until they are ready. */
   boot(...ids: number[]): Promise<void> {
     return this.cluster.start(ids);
   }
@@ -208,7 +208,7 @@ export class Drill {
     return this.until(`${count} replicas are in sync`, () => this.partition.isr.length === count);
   }
 
-  /** All replicas must get in sync, accept another record, and have the same bytes (P1). */
+  /** Waits until all replicas are in sync, sends one more record, and checks that their logs are equal. */
   async untilWhole(): Promise<void> {
     const { replicas } = this.partition;
     await this.untilInSync(replicas.length);

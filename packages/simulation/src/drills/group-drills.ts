@@ -49,7 +49,7 @@ function commit(drill: Drill, group: KafkaGroup, offset: number): Promise<void> 
   return drill.within(`offset ${offset} is committed`, repeat());
 }
 
-/** A coordinator with a full disk resigns, and cannot store the metadata that names its successor (P7). */
+/** A group coordinator with a full disk is replaced, but cannot store that news. It must return no stale offset. */
 async function unawareCoordinator(drill: Drill): Promise<void> {
   const [one, other] = await connectTwo(drill);
   const old = drill.partitionOf(OFFSETS).leader;
@@ -61,7 +61,7 @@ async function unawareCoordinator(drill: Drill): Promise<void> {
   check(offsets?.get(0) !== 1, 'P7: a replaced coordinator has returned an old offset');
 }
 
-/** The coordinator is cut off until long after a rebalance's deadline. The rebalance must still end afterwards. */
+/** A group coordinator is isolated while a rebalance is due to end. The rebalance must end once it is reconnected. */
 async function lateRebalance(drill: Drill): Promise<void> {
   const [member] = await connectTwo(drill);
   const join = async (): Promise<void> => {

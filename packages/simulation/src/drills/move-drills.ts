@@ -1,4 +1,4 @@
-/** Drills of replicas that move. Broker 0 is the only controller. */
+/** Scripted failures during partition reassignments ("moves"). Broker 0 is the only controller. */
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -47,7 +47,10 @@ function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScrip
   };
 }
 
-/** A new replica is removed, deletes its log, and is added again. The leader sees both changes at once. */
+/**
+ * A caught-up new replica is removed, deletes its log, and is added again, while the leader is cut
+ * off from the controller. The now empty replica must not get into the ISR.
+ */
 async function removedAndAdded(drill: Drill, move: Move): Promise<void> {
   const { world } = drill;
   await drill.createTopic([1]);
@@ -93,7 +96,7 @@ async function interruptedDeletion(drill: Drill, move: Move): Promise<void> {
   await drill.untilWhole();
 }
 
-/** A move is cancelled when only a new replica has all records. */
+/** Cancelling a reassignment must fail if only one of the new replicas has all records. */
 async function lateCancel(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1]);
   await drill.kill(2);
@@ -121,13 +124,13 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
   await drill.untilWhole();
 }
 
-/** A move removes the leader, which does not hear of it. The remaining replicas are already in sync. */
+/** A reassignment removes the leader while it is cut off from the controller. It must serve no stale reads. */
 async function removedLeader(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   await removeUnaware(drill, () => move([0, 2]));
 }
 
-/** The leader is replaced, and then removed by a move, without hearing of either. */
+/** While a leader is cut off from the controller, an election replaces it and a reassignment removes its replica. */
 async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   const channel = (await drill.world.boot('elector')).transport.dial(addressOf(0));
@@ -151,7 +154,7 @@ async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
   await removeUnaware(drill, () => move(CANCEL));
 }
 
-/** Runs `remove` while leader 1 is cut off, and checks that it reports no stale end offset meanwhile (P7). */
+/** Cuts off the leader, broker 1, and calls `remove` to take its replica away. It must report no stale end offset. */
 async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Promise<void> {
   const { world, cluster } = drill;
   const repair = world.cut(hostOf(1), [hostOf(0), 'client']);

@@ -32,7 +32,7 @@ async function connect(drill: Drill, name: string, broker: number): Promise<Mqtt
   return device;
 }
 
-/** A device subscribes while the coordinator of retained messages cannot read the latest one. */
+/** A device subscribes while the coordinator of retained messages lags behind. It must still get the latest one. */
 async function laggingRetained(drill: Drill): Promise<void> {
   await connect(drill, 'first', 0);
   const { leader: coordinator } = drill.partitionOf('__relevo_mqtt_retained');
@@ -54,7 +54,11 @@ async function laggingRetained(drill: Drill): Promise<void> {
   check(received[0]?.payload === 'new', 'D5: the lamp gets the old value');
 }
 
-/** A broker claims an MQTT session, but misses the reply. It retries after the device has connected elsewhere. */
+/**
+ * A broker asks the coordinator for a device's MQTT session, misses the reply, and retries after
+ * the device has connected to another broker. The first connection's will must be published exactly
+ * once.
+ */
 async function unansweredConnect(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);

@@ -1,4 +1,4 @@
-/** Scripted failures of idle replicas, which have closed their files (L7). */
+/** Scripted failures of idle replicas, which have closed their files (invariant L7). */
 import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
@@ -64,7 +64,7 @@ async function failoverAfterDamage(drill: Drill, damaged: number): Promise<void>
   await untilHealed(drill);
 }
 
-/** Records expire while their partition is quiet. */
+/** Retention must delete expired records even if the idle replicas have closed their files. */
 async function retention(drill: Drill): Promise<void> {
   await drill.createTopic(REPLICAS, { 'retention.ms': RETENTION_MS });
   await untilClosed(drill);

@@ -46,7 +46,7 @@ async function deafVoter(drill: Drill): Promise<void> {
   check(drill.quorum(leader).term === term, `needless-election: node ${deaf} ended term ${term}`);
 }
 
-/** An operator has deleted a voter from the settings of the others, but it still votes. It becomes the leader. */
+/** Two voters restart without the quorum's leader in `controller.quorum.voters`. The cluster must keep working. */
 async function unlistedLeader(drill: Drill): Promise<void> {
   await drill.createTopic([0, 1, 2]);
   const [leader, ...others] = drill.roles();
@@ -60,7 +60,7 @@ async function unlistedLeader(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** The leader goes silent, so the others need a timeout and a pre-vote to replace it. */
+/** The active controller's process is paused. The other voters must elect a new one. */
 async function frozenController(drill: Drill): Promise<void> {
   const [leader, ...others] = drill.roles();
   drill.cluster.process(leader).pause();
@@ -133,7 +133,7 @@ async function unsyncedMajority(drill: Drill): Promise<void> {
   await created;
 }
 
-/** A voter starts from a snapshot and the entries after it (K4). */
+/** A voter restarts from a metadata snapshot plus later entries. It must get the same metadata as the others. */
 async function snapshotRestart(drill: Drill): Promise<void> {
   await drill.createTopic([0, 1, 2]);
   const id = drill.prng.pick(drill.cluster.ids);
@@ -156,7 +156,7 @@ async function earlyInternalTopic(drill: Drill): Promise<void> {
   check(count === 3, `too-few-replicas: the topic has ${count} of 3`);
 }
 
-/** A decommission removes a voter without a replacement, and is then cancelled. The node must vote again. */
+/** Decommissioning a node removes it from the quorum. Cancelling that must make it a voter again. */
 async function vacantVote(drill: Drill): Promise<void> {
   const [leader, leaving] = drill.roles();
   const { brokers } = drill.client.admin;

@@ -47,7 +47,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
   },
 };
 
-/** An in-sync follower restarts with a high watermark that is older than its records. */
+/** An in-sync follower restarts with an outdated high watermark. It must keep the records above it. */
 async function followerRestart(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0]);
   // The follower is also the controller, so nobody removes it from the in-sync set meanwhile.
@@ -56,7 +56,7 @@ async function followerRestart(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** Two replicas lead in turn. Each writes the same offsets, in an epoch that the other lacks (KIP-279). */
+/** After unclean elections, two replicas write different records at the same offsets. They must converge (KIP-279). */
 async function fastElections(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2], {
     'unclean.leader.election.enable': true,
@@ -88,7 +88,7 @@ async function unreplicatedTail(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** A leader wants to drop a follower, but cannot reach the controller. */
+/** A leader cannot reach the controller to remove a follower from the ISR. It must keep waiting for that follower. */
 async function pendingShrink(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   const repair = drill.cut(1, 0);
@@ -129,7 +129,7 @@ async function allReplicasDown(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** A leader hands over to a replica with a longer log, which loses its disk before the old leader is in sync. */
+/** Broker 2 hands leadership to broker 1, which has a longer log but then loses its disk. Broker 2 must lead again. */
 async function gaveWay(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1, 2]);
@@ -156,7 +156,7 @@ async function gaveWay(drill: Drill): Promise<void> {
   await drill.untilWhole();
 }
 
-/** All brokers restart, and the two that have lost records come up first, while a producer waits to write. */
+/** All brokers restart, and two that have lost records start first. The third one's records must survive. */
 async function twoShortLogs(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1, 2, 0]);
@@ -255,7 +255,7 @@ async function lastSegment(drill: Drill): Promise<void> {
   await drill.send();
 }
 
-/** A producer fills a disk. The broker must keep room for a restart. */
+/** A producer tries to fill a disk. The broker must refuse records early enough to have room for a restart. */
 async function fullDisk(drill: Drill): Promise<void> {
   await drill.createTopic([1]);
   const { disk } = drill.cluster.process(1);

@@ -1,4 +1,4 @@
-/** Faults of brokers and clients. Most wait until a certain kind of batch is written, and hit its leader. */
+/** Injects faults into brokers and clients. A fault can be timed to hit a leader as it writes a certain batch. */
 import type { Appended } from '../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
@@ -88,7 +88,8 @@ export class Faults {
     await world.sleep(this.#prng.between(0, cluster.config(preferred)['leader.handback.delay.ms']));
     const id = standIn() ?? preferred;
     const controller = cluster.node(id)?.quorum()?.controllerId ?? id;
-    // Mostly cut the leader off only from the controller, so that it can still reach coordinators.
+    // In most runs, cut the leader off from the controller alone, so that it still reaches
+    // coordinators.
     const others =
       controller >= 0 && controller !== id && this.#prng.chance(0.7)
         ? [hostOf(controller)]
@@ -98,7 +99,7 @@ export class Faults {
     undo();
   }
 
-  /** Isolates a broker, then reconnects it to `receiver` first, which so gets requests from a deposed leader. */
+  /** Isolates broker `id` until it is deposed. Then lets its stale requests reach `receiver` before anyone else. */
   async delayRequests(id: number, receiver: number): Promise<void> {
     const world = this.#world;
     world.count('fault of a broker: late requests');

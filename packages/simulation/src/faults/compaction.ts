@@ -93,7 +93,7 @@ function withRecords(batch: Uint8Array, keeps: (offset: number) => boolean): Uin
     timestamps.push(timestamp);
   }
   const bytes = concatBytes(parts);
-  // Kafka's cleaner leaves the time of an empty batch unchanged.
+  // As in Kafka, a batch that loses all its records keeps its maximum timestamp.
   const maxTimestamp = timestamps.length === 0 ? maxTimestampAt(batch) : Math.max(...timestamps);
   setInt32(bytes, BATCH_LENGTH_AT, bytes.length - LOG_OVERHEAD);
   setInt32(bytes, RECORD_COUNT_AT, timestamps.length);

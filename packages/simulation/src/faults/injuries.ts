@@ -19,7 +19,7 @@ export const CRC_COVERS_FROM = 21;
 const LAST_BATCHES = 5;
 const SECTOR_BYTES = 512;
 
-/** Returns what was done, or undefined if the replica has nothing to damage. */
+/** Damages a replica of partition `name`, and describes the damage. Undefined if its files have no batches. */
 export function injure(
   replica: ReplicaOnDisk,
   name: string,

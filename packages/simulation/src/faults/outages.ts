@@ -14,7 +14,7 @@ export type Outage =
   | 'stop'
   /** SIGSTOP. */
   | 'pause'
-  /** The whole host stands still. */
+  /** The process is paused, and its host also stops answering on the network. */
   | 'freeze'
   /** Network cuts: `isolate` blocks both directions, `deaf` incoming traffic, and `mute` outgoing traffic. */
   | 'isolate'
@@ -24,7 +24,7 @@ export type Outage =
 /** Crashes, a pause and a clean stop. */
 const PROCESS_OUTAGES: readonly Outage[] = ['kill', 'powerCut', 'pause', 'stop'];
 
-/** Returns a function that ends the outage. A cut separates the node from the other nodes and from `outsiders`. */
+/** Starts an outage of a node, and returns a function that ends it. Network cuts also block the `outsiders` hosts. */
 export async function beginOutage(
   cluster: SimulatedCluster,
   id: number,

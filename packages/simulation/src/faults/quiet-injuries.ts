@@ -15,7 +15,7 @@ export const QUIET_INJURIES = [
   'flipped bit in any batch',
 ] as const;
 
-/** Returns false if the replica has no records on its disk. */
+/** Damages an idle replica's files. Returns false if they have no records to damage. */
 export function injureQuiet(
   cluster: CheckedCluster,
   id: number,

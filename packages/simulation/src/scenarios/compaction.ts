@@ -1,8 +1,7 @@
 /**
- * A compacted topic with few keys, which are set and deleted again and again. Brokers compact their
- * logs while they are killed, lose power in the middle of a compaction, miss a lot, or lose a
- * sector or their copy. At any time, and on every replica, the latest acknowledged record of each key must be there,
- * byte for byte, and no deleted key may come back.
+ * Sets and deletes the few keys of a compacted topic again and again. Meanwhile brokers crash
+ * during a compaction, stay down for long, or lose a sector or their whole log. Every replica must
+ * keep the latest acknowledged record of each key, and no deleted key may come back.
  */
 import { directoryOf } from '../checkers/replica-checker.ts';
 import { check } from '../cluster/run.ts';
@@ -109,7 +108,7 @@ export const compactionRun: Scenario = scripted('compaction', async ({ world, pr
     else await cutWhileCompacting(victim, kind === 'cut' ? [victim] : cluster.ids);
     await cluster.until(() => cluster.unhealthy(), WHOLE_WITHIN_MS);
     const upTo = await keys.checkConsumer(rig);
-    // Replicas compact on their own, so they have different records, but the same latest ones.
+    // Give the replicas time to compact. Each must still have the latest record of every key.
     await world.sleep(prng.integer(0, 3000));
     for (const replica of cluster.replicas()) await keys.checkReplica(replica, upTo);
   }

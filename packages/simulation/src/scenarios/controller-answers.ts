@@ -1,7 +1,6 @@
 /**
- * Isolated or frozen controllers are asked directly while the others make decisions without them.
- * Every answer, also a refusal, must have been true at some moment between the question and the
- * answer (K3).
+ * Queries an isolated or paused controller while the other controllers create topics. Each answer
+ * must have been true at some time between the request and the response (invariant K3).
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -37,7 +36,8 @@ export const controllerAnswersRun: Scenario = scripted(
     /** The broker that has a fault now, or -1. No topics are created through it. */
     let victim = -1;
 
-    // The writer deletes no topics: a timed-out creation may still run, and would bring one back.
+    // Keep creating topics. Delete none, because a delayed create request could bring the topic
+    // back.
     const stopWriting = repeat(async () => {
       const name = `topic-${topics.length}`;
       const exists = new Register(false);
@@ -89,7 +89,7 @@ export const controllerAnswersRun: Scenario = scripted(
           described.then((answer) => answer.topics, noAnswer),
         );
       }
-      // Validates a creation without doing it.
+      // Find out whether the controller knows the topic, by creating it with `validateOnly`.
       const request = namedTopicCreation({
         topicId: uuidFromBytes(prng.bytes(16)),
         request: creation(topic.name, true),

@@ -1,11 +1,9 @@
 /**
- * Voters whose disks are damaged, wiped or replaced by an older copy, while others lose power. Runs
- * the production quorum with a list of strings as the state machine. Unless a round says otherwise,
- * one disk at a time is damaged. Its voter must not cause the loss of committed entries, and must be a
- * full voter again in the end.
+ * Runs the real Raft quorum, with a list of strings as its state machine. Voters lose power, and
+ * their disks are damaged, wiped or replaced by an older copy, usually one at a time. No committed
+ * entry may be lost, and all nodes must be voters again in the end.
  *
- * Checked after each applied entry: one leader per term (K1) and one entry per index (K2). Checked
- * after each round: every voter has applied everything that was acknowledged.
+ * It also checks that each term has one leader, and each index one entry (invariants K1, K2).
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
@@ -31,10 +29,7 @@ const WHOLE_WITHIN_MS = 30_000;
 type Round =
   /** One voter is stopped and its disk is damaged, while the other voters keep running. */
   | 'calm'
-  /**
-   * The last committed entries are on a damaged disk and on a voter that is down; the third voter
-   * missed them.
-   */
+  /** Two voters commit entries that the third misses. Then one of the two is damaged, and the other is down. */
   | 'missed'
   /** A voter's disk is wiped, and wiped again while the quorum is adding that voter back. */
   | 'wipedTwice'
@@ -109,7 +104,7 @@ class DamagedVotersRun {
 
   // ------------------------------------------------------------------------------------- one voter
 
-  /** Starts like a broker: opens the data directory, which has the directory id. */
+  /** Starts a voter's process, opens its data directory as a broker would, and starts Raft. */
   async #boot(voter: Voter, forceNewCluster = false): Promise<void> {
     const ports = await this.#world.boot(voter.process.name);
     voter.applied = [];
@@ -257,7 +252,8 @@ class DamagedVotersRun {
   }
 
   async #twoWiped(first: Voter, second: Voter, has: Voter): Promise<void> {
-    // Voter `has` keeps the only disk, so let it get all acknowledged entries first.
+    // Two disks are about to be wiped, so first let the third voter (`has`) get all acknowledged
+    // entries.
     if (this.#leader() !== has) await this.#untilAllIsOn(has);
     await this.#cut(has);
     for (const voter of [first, second]) {

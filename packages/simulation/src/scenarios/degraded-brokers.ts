@@ -101,7 +101,7 @@ async function secondLoss(stage: Stage): Promise<void> {
   }
   check(tookMs.filter((ms) => ms > FAST_WRITE_MS).length <= 3, `slow-write: ${tookMs.join()} ms`);
 
-  // The second broker dies amid a burst, so that the degraded one lacks acknowledged records.
+  // Kill a second broker during a burst of writes, which the slow broker has not copied yet.
   const burst = topic.writeSome(prng, 8);
   await world.sleep(prng.between(0, 20));
   await cluster.process(second).kill({ unsynced: prng.pick(['keep', 'lose']) });
@@ -116,7 +116,7 @@ async function secondLoss(stage: Stage): Promise<void> {
   if (cause === 'operator') await client.admin.brokers.endDegradation(victim);
 }
 
-/** Checks that no broker is degraded for being distant, when all disks are slow, or while another is degraded. */
+/** A broker must not be marked as degraded for being far away, if all disks are slow, or if another already is. */
 async function falseAlarms(stage: Stage): Promise<void> {
   const { world, cluster, client, second } = stage;
   const staysCalm = async (what: string): Promise<void> => {
@@ -165,7 +165,10 @@ async function probation(stage: Stage): Promise<void> {
   slowDisk(stage, victim, 0);
 }
 
-/** A degraded broker that still believes it leads must stay in the ISR, or it would report stale end offsets. */
+/**
+ * An isolated leader is marked as degraded. It must stay in the ISR until it is fenced. Otherwise a
+ * new leader could commit without it, while it still reports its old end offset to clients.
+ */
 async function unawareLeader({ world, cluster, client }: Stage): Promise<void> {
   const id = brokerId((cluster.controller + 1) % 3);
   const led = cluster.partitions(TOPIC).findIndex(({ leader }) => leader === id);

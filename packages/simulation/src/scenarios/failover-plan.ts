@@ -37,7 +37,7 @@ export interface FaultPlan {
   readonly trigger: FaultTrigger;
   /** Delay of the fault after its trigger, or after the start of the round. */
   readonly afterMs: number;
-  /** From the fault to the restart, resumption or repair. */
+  /** How long the fault lasts. */
   readonly lastsMs: number;
 }
 

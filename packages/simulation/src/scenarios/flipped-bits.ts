@@ -19,7 +19,7 @@ import type { LogLine } from '../world/world.ts';
 
 /** A replica that is damaged repeatedly is copied again after delays that double, starting at 10 s. */
 const WHOLE_WITHIN_MS = 180_000;
-/** A leader that has checked its log and found nothing does not say so again for this long. */
+/** After logging "records arrived damaged", a leader may suppress that message for this long. */
 const QUIET_MS = 11_000;
 const REPLICAS = [
   [0, 1, 2],

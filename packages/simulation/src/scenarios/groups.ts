@@ -1,7 +1,8 @@
 /**
- * A group whose members join, leave, crash, freeze and are cut off, while brokers and with them the group's coordinator fail
- * too. Each record must be processed, in order by key, and no partition may have two owners. Only abrupt ends may cause
- * repeats. In the end the members that are left share the partitions evenly, and everything is processed.
+ * Tests a consumer group whose members join, leave, crash, freeze and are cut off, while brokers
+ * fail too. Each record must be processed, in order by key, and no partition may have two owners.
+ * Clean joins and leaves must cause no duplicates. In the end the members must share the partitions
+ * evenly.
  */
 import type { Scenario } from '../cluster/run.ts';
 import { CLUSTER_SECRET, WITHIN_MS } from '../cluster/simulated-cluster.ts';

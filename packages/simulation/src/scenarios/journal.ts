@@ -37,14 +37,14 @@ export const journalRun: Scenario = scripted('journal', async ({ world, prng }) 
   for (let step = 0; step < STEPS; step++) await history.step();
 });
 
-/** The expected records of one log, and earlier versions that a power cut may bring back. */
+/** The records that one log should have. `before` has its contents before truncations that a power cut may undo. */
 interface Model {
   readonly name: string;
   readonly partition: number;
   readonly topicId: Uuid;
   values: string[];
   before: string[][];
-  /** The number of records that must survive a power cut. `acknowledged` is the same for a process kill. */
+  /** The number of records that must survive a power cut. `acknowledged` records must survive a process kill. */
   synced: number;
   acknowledged: number;
 }
@@ -71,7 +71,7 @@ class History {
   #owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   #directory: LogDirectory;
   #made = 0;
-  /** True if a power cut or a failed write may have torn the journal, so that logs may be marked as truncated. */
+  /** True after a power cut or a failed journal write. Only then may recovery report that a log has lost its tail. */
   #mayBeTorn = false;
 
   constructor(world: World, prng: Prng) {

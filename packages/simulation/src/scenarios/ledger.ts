@@ -137,7 +137,7 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
     return world.sleep(prng.integer(0, 20));
   }
 
-  // All brokers create the topic at the same time.
+  // Let all brokers race to create the topic.
   const topic = { name: TOPIC, partitions: PARTITIONS, replicationFactor: 3, config: new Map() };
   await Promise.all(
     cluster.ids.map((id) => defined(cluster.parts(id), 'a broker').internalTopics.ensure(topic)),

@@ -1,9 +1,7 @@
 /**
- * One log on a failing disk: restarts, kills and power cuts, retention and truncations, failed
- * syncs, and damage to any file (a flipped bit, a zeroed sector, a shorter, missing or older file).
- * Data loss must not go unnoticed: a log that opens has the records that it must have, unchanged,
- * or reports the damage at the latest when they are read. A log that was not damaged is never
- * reported as damaged (L4).
+ * Tests one log under restarts, power cuts, retention, truncations, failed syncs, and damage to any
+ * of its files. The log must either return its records unchanged, or report the damage at the
+ * latest when they are read. An intact log must never be reported as damaged (invariant L4).
  *
  * Records appended since the last checkpoint may be lost to damage without notice, because that
  * looks like a power cut (replicas/src/integrity/README.md).
@@ -34,7 +32,7 @@ const STEPS_MAX = 25;
 const TOPIC_ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const NOW_MS = 1_750_000_000_000;
 
-/** A profile in which the log has unsynced records and a fresh checkpoint whenever its process ends. */
+/** The name of a variant of this scenario that appends records and writes a checkpoint just before each stop. */
 export const UNSYNCED_TAILS = 'unsynced-tails';
 
 export async function logInjuriesRun(
@@ -86,7 +84,7 @@ class InjuriesRun {
   /** True if any file was damaged since the log was last created. */
   #wasInjured = false;
   #writeFailed = false;
-  /** Older file contents, by path. */
+  /** Earlier copies of the log's files, by path. A fault may put one back in place of the current file. */
   readonly #older: Map<string, Uint8Array> = new Map();
   readonly #counts = { injuries: 0, noticed: 0, failedWrites: 0, powerCuts: 0 };
 
@@ -298,7 +296,7 @@ class InjuriesRun {
       return;
     }
     this.#note(`truncate to ${end}`);
-    // Forget the old file copies. If a fault put one back after a truncation, no log could notice.
+    // Drop the saved copies of files: the log could not detect a fault that undoes the truncation.
     this.#older.clear();
     this.#cut(end);
     this.#epoch++;
@@ -310,7 +308,7 @@ class InjuriesRun {
     this.#note(`restart at ${at}`);
     this.#values.clear();
     this.#synced = at;
-    // An empty log may restart at offset 0 if its files are damaged, so expect no minimum end.
+    // Expect no minimum end offset: an empty log with damaged files may reopen at offset 0.
     this.#checkpointed = 0;
     this.#start = at;
     this.#startAtLeast = 0;
@@ -424,12 +422,12 @@ class InjuriesRun {
 
   // ------------------------------------------------------------------------------- checking
 
-  /** Throws a LogError if the log finds the damage only now, and an Error if nothing reports it. */
+  /** Checks a reopened log. Throws a LogError if reading finds damage, and an Error if data was lost silently. */
   async #checkRestart({ directory, log }: Life): Promise<void> {
     const { localLogStartOffset: start, logEndOffset: end } = log;
     this.#note(`opened: ${start} to ${end}`);
     const must = this.#injured === undefined ? this.#synced : this.#checkpointed;
-    // A failed sync must be remembered, unless nothing was ever synced and the whole log is gone.
+    // After a failed sync, the log must refuse to open, unless it is empty and was never synced.
     if (this.#writeFailed && Math.max(end, this.#synced) > 0) {
       throw new Error('a log was opened as intact although a sync of it had failed');
     }

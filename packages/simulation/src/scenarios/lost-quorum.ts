@@ -96,7 +96,7 @@ export const lostQuorumRun: Scenario = scripted(
   { clockDrift: 0.005 },
 );
 
-/** Takes a majority of the controllers away, or only out of the brokers' reach. The returned function brings them back. */
+/** Stops a majority of the controllers, or cuts all off from the brokers. Returns a function that undoes this. */
 async function loseQuorum({ world, cluster }: Rig, prng: Prng): Promise<() => void> {
   const kind = prng.pick(['kill', 'silentPowerCut', 'pause', 'unreachable'] as const);
   const { voters } = cluster;

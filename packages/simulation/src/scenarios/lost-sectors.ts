@@ -1,9 +1,8 @@
 /**
- * All brokers are killed, or lose power while nothing is written. One disk loses synced sectors at
- * the end of its logs or of its journal, so it looks like the result of a power cut.
- * Or it loses whole batches at the end of its logs, which leaves no trace at all.
- * The brokers start again in any order. Replicas that lack records must not lead or make others
- * truncate, and no acknowledged record is lost.
+ * All brokers crash, and one loses synced data at the end of its logs or journal. That is hard to
+ * detect: zeroed sectors look like a torn write, and missing whole batches leave no trace. The
+ * brokers restart in any order. A replica that lacks records must not lead or make others truncate,
+ * and no acknowledged record may be lost.
  */
 import { partitionName } from '@relevo/base/ids';
 import { journalNumber } from '@relevo/log/journal/journal-reader';
@@ -20,12 +19,13 @@ import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 
 const PARTITIONS = 4;
-/** Longer than the checkpoint interval. Missing data that a checkpoint covers is recognised as damage. */
+/** Long enough for a checkpoint to be written, which lets a broker notice if earlier records go missing. */
 const PAST_CHECKPOINT_MS = 6_000;
 
 export const lostSectorsRun: Scenario = scripted('lost-sectors', async ({ world, prng, start }) => {
   const settings = prng.chance(0.5) ? {} : { 'log.young.bytes.max': '0' };
-  // With five brokers, a partition can have a leader while both its other replicas are down.
+  // With five brokers, the controllers keep their quorum while two of a partition's replicas are
+  // down.
   const brokers = world.prng.split('brokers').chance(0.5) ? 3 : 5;
   const rig = await start({ brokers, settings: () => settings });
   const { cluster } = rig;

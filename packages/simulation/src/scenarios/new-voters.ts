@@ -1,8 +1,8 @@
 /**
- * All three voters are replaced by nodes that join later, while nodes crash and are cut off in the
- * middle of the changes. No settings change. The first voters must not get their votes back, a new
- * one keeps its vote through a wiped disk, and in the end the cluster restarts without any node that
- * its settings name.
+ * Replaces all three voters by new nodes, during crashes and network cuts, without changing any
+ * node's settings. The old voters must not become voters again, while a new one must, after its
+ * disk is wiped. Finally the cluster must restart without the old voters, which the settings still
+ * name.
  */
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { check } from '../cluster/run.ts';
@@ -58,7 +58,7 @@ export const newVotersRun: Scenario = scripted('new-voters', async ({ world, prn
       ),
     );
 
-  /** Repeats a change like an operator: until it succeeds, or an earlier attempt turns out to have. */
+  /** Retries `change` until it succeeds or fails with `doneCode`, which means that an earlier attempt has worked. */
   async function insist(change: () => Promise<void>, doneCode: string): Promise<void> {
     for (let left = ATTEMPTS; ; left--) {
       try {

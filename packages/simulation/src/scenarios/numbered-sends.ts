@@ -38,7 +38,7 @@ const SERIALS_TO_COME = [0, 1, 2, 3, 4, 5].flatMap((block) =>
   [1, 2, 3].map((n) => block * 1000 + n),
 );
 
-/** An acknowledged call. */
+/** A send that was acknowledged, with its values and the offsets that they got. */
 interface Written {
   readonly partition: number;
   readonly values: readonly string[];
@@ -88,7 +88,8 @@ export const numberedSendsRun: Scenario = scripted(
 async function forge(caller: Caller, topicId: string): Promise<void> {
   const { ports, channels, prng, world } = caller.deps;
   if (prng.chance(0.5)) {
-    // Make each broker reserve a block of producer ids, so that the forged ids lie in those blocks.
+    // Make each broker reserve a block of producer ids, to test forging ids that are reserved but
+    // unused.
     for (const id of channels.keys()) await caller.newProducer(id);
     await world.sleep(100);
   }

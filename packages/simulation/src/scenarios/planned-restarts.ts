@@ -25,8 +25,8 @@ export const plannedRestartsRun: Scenario = scripted('restarts', async ({ world,
     addressChanges,
   });
   const { cluster, client } = rig;
-  // Sometimes add unreplicated partitions. A restarted broker that has one registers at once,
-  // without waiting until the other nodes can reach its new address.
+  // Sometimes give each broker a partition without other replicas. It then registers right after
+  // its restart, instead of first waiting until the other nodes can reach its new address.
   const isNeeded = prng.chance(0.3);
   if (isNeeded)
     await client.admin.createTopic({ topic: 'single', assignment: cluster.ids.map((id) => [id]) });

@@ -28,7 +28,7 @@ const ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const PARTITIONS = [0, 1, 2];
 const STEPS = 60;
 const MIN_AGE_MS = 10_000;
-/** A pretended heap size, so small that the state of only about 100 producers fits into its share. */
+/** A tiny pretended heap size, with which the memory limit for producer state allows about 100 producers. */
 const HEAP_BYTES = 320_000;
 /** The most batches to write for producers whose state cannot be evicted, such as transactional ones. */
 const KEPT_MAX = 12;
@@ -100,7 +100,7 @@ class BudgetRun {
     this.#check();
   }
 
-  /** Checks that producers' ages survive a restart, so that old ones can be evicted right after it. */
+  /** Checks that a restart does not make idle producers look recent, which would prevent evicting their state. */
   async finish(): Promise<void> {
     for (let left = 200; left > 0; left--) this.#write(0, 'follow');
     this.#wait((2 * MIN_AGE_MS) / 1000);

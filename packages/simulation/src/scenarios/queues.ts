@@ -48,7 +48,8 @@ export const queuesRun: Scenario = staged(async (world) => {
   stage.phase = 'faults';
   for (let round = prng.integer(1, 2); round > 0; round--) {
     const writer = await faults.aim(TRIGGERS);
-    // `writer` may be a coordinator. The job partition's leader is a second target for faults.
+    // Faults may hit the broker that wrote the awaited batch (`writer`), or the leader of the job
+    // topic.
     const leader = healthyLeader() ?? writer;
     const running = [...workload.clients]
       .filter(() => prng.chance(0.25))

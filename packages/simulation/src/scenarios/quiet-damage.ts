@@ -64,7 +64,7 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
     check(logged === wanted, `the error lines were [${logged}], expected [${wanted}]: ${why()}`);
   }
 
-  /** The damaged replica keeps its role, and accepts and serves intact records. */
+  /** Checks that the damaged replica stays in the ISR, the leader is unchanged, and new records can be read. */
   async function checkKeepsServing(victim: number, mayWrite: boolean): Promise<void> {
     const { leader } = state();
     await world.sleep(prng.integer(0, 10_000));
@@ -95,7 +95,8 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
     const isRepaired = repairs.chance(0.5);
     if (!isRepaired) cluster.process(victim).disk.fail({ operation: 'open', path: /\.repaired/ });
     flipInBatch(cluster, victim, partitionName(TOPIC, 0), prng);
-    // Write after the flip: the stopped replicas lack these records, and could not repair them.
+    // Write only after flipping the bit, so that it hits a record of which the stopped replicas
+    // have a copy.
     if (mayWrite) await write(0, 10);
     const staysInUse = leads || isRepaired ? away.length === 2 : 2 - away.length < minIsr;
     const [waits, ends] = isRepaired ? [NO_COPY, REPAIRED] : [STAYS_IN_USE, LEAVES];

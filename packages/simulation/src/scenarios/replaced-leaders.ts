@@ -40,7 +40,8 @@ export const REPLACEMENTS: Readonly<Record<string, (rig: Rig) => Promise<void>>>
     await createTopic(rig);
     await dropSuccessor(rig);
     const { monitor } = rig.cluster;
-    // Split the network when the controller has added the successor to the ISR, before it replies.
+    // Split the network once the future leader has joined the ISR, before the current one hears of
+    // it.
     monitor.imageListeners.add(function splitOnJoin(): void {
       if (!isInSync(rig, SUCCESSOR)) return;
       monitor.imageListeners.delete(splitOnJoin);

@@ -155,7 +155,7 @@ class Commits {
   }
 }
 
-/** Rejects unless the reader `name` gets every offset of the range. */
+/** Reads the offsets from `from` up to `end`, and rejects if one is missing. `name` goes into the error message. */
 export async function readOn(
   rig: Rig,
   name: string,

@@ -1,8 +1,7 @@
 /**
- * Leaders that are frozen, isolated or restarted are asked directly, during the fault and after it.
- * No answer may be older than what was acknowledged before the question (P7). The questions: the
- * latest offset, a fetch at a valid position, plain consuming up to the end, and whether the topic
- * exists.
+ * Queries leaders while they are paused, isolated or restarted, and afterwards. It asks for the
+ * latest offset, fetches at a valid offset, and consumes up to the log end. Each answer must
+ * reflect all writes that were acknowledged before the query (invariant P7).
  */
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { Channel, MessageStream } from '@relevo/base/ports';
@@ -25,12 +24,13 @@ import { WrittenTopic } from '../workloads/written-topic.ts';
 /** The deadline of a query is long enough to outlast a freeze of the broker that was asked. */
 const ASK_WITHIN_MS = 20_000;
 const LATEST = -1;
-/** How many records before the end a plain consumer begins. */
+/** How many of the last acknowledged records a test read asks for. */
 const LAST_RECORDS = 3;
 
 /**
- * Broker sessions expire before the election timeout. So a new controller can fence the node of an
- * isolated old controller, before that node notices that it has been deposed.
+ * Broker sessions that are shorter than the election timeout. If the active controller's node is
+ * isolated, a new controller can then fence its broker while that node still believes it is in
+ * charge.
  */
 const SHORT_SESSIONS = {
   'broker.session.timeout.ms': '450',

@@ -19,7 +19,8 @@ export const truncationsRun: Scenario = scripted('truncations', async ({ world, 
   const rig = await start();
   const { cluster, client } = rig;
   const config = { 'unclean.leader.election.enable': true, 'min.insync.replicas': 1 };
-  // Broker 2 has no replica. Together with either of the others it is a majority of the controllers.
+  // Broker 2 has no replica. It stays up, so the controllers keep their quorum while 0 or 1 is
+  // down.
   await client.admin.createTopic({ topic: TOPIC, assignment: [[0, 1]], config });
   const reader = new RewindingReader(rig, TOPIC, prng);
   const channel = (await world.boot('plain')).transport.dial(addressOf(2));

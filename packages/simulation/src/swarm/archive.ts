@@ -64,7 +64,7 @@ export class ArchiveWorkload {
     ];
   }
 
-  /** Call it when the faults are over. `others` resolves when the other workloads have checked their records. */
+  /** Stops the workload and runs its final checks. `others` resolves when the other workloads have finished theirs. */
   async finish(others: Promise<unknown>): Promise<void> {
     const { world, cluster } = this.#swarm;
     const chance = this.#prng.pick([0, 0.02]);

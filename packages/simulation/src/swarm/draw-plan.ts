@@ -153,13 +153,12 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
         ...(racks.chance(0.5) && { 'leader.preferred.racks': drawPreferredRacks(racks) }),
       }),
       ...(hasArchive && drawArchiveSettings(archive)),
-      // Configure the latency between racks. Otherwise uploads to the object store would lag
-      // behind.
+      // Tell the brokers the round-trip time between racks, so that their timeouts allow for it.
       ...((hasArchive || isDistant) &&
         distance && { 'cluster.round.trip.ms': String(2 * distance.rackDistanceMs) }),
     },
-    // `isSettled` runs test records that are durable only in the write-ahead journal. Avoid old
-    // timestamps there: they roll the segment, which syncs the records to the log's own files.
+    // Runs with `isSettled` test records that are synced only in the write-ahead journal. Use no
+    // old timestamps in them: those would start a new segment, and so sync the log's own files too.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: isQuiet ? 0 : prng.pick([1, 1, 2, 3]) }, () =>
       drawReplicatedTopic(prng, { ...layout, ...damage, ...distance, steps }),
@@ -195,7 +194,7 @@ function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
   return { ...plan, addresses, steps, load };
 }
 
-/** If the plan destroys data, each acknowledged record must have a copy on a node that is not damaged. */
+/** Plans a random topic, with enough replicas that the planned disk damage cannot destroy all copies of a record. */
 export function drawReplicatedTopic(
   prng: Prng,
   {
@@ -273,8 +272,8 @@ function drawSteps(
   );
   const aimed = triggers.map((trigger) => ({
     ...draw(prng.pick(prng.chance(0.7) ? sudden : faults)),
-    // Arm this fault when another one begins, since faults cause most of the events it can wait
-    // for.
+    // Start waiting for the trigger, such as an election, when another fault begins that may cause
+    // it.
     atMs: prng.pick(timed).atMs,
     trigger,
   }));

@@ -1,4 +1,4 @@
-/** The workload `lossy`: acks=1 beside acks=all, on a topic that may allow unclean elections. See `checkers/losses.ts`. */
+/** Writes with acks=1 and acks=all to a topic that may have unclean elections, and checks which records get lost. */
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import { checkLosses, isLostUncleanly } from '../checkers/losses.ts';

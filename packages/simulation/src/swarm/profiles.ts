@@ -59,7 +59,7 @@ export interface Profile {
   readonly damagesTwo?: boolean;
   /** Whether the nodes are in three racks. Default: false. */
   readonly hasRacks?: boolean;
-  /** Whether the racks are as far apart as the product allows. Default: false. */
+  /** Whether the round trip between racks takes 400 ms, the longest that Relevo supports. Default: false. */
   readonly isDistant?: boolean;
   /** Whether there are two clusters, which take over from each other. Default: false. */
   readonly hasSites?: boolean;
@@ -99,7 +99,7 @@ const ZONES: Profile = {
   },
   moves: 0.25,
   hasRacks: true,
-  // Each rack has one voter.
+  // Three voters, so that each of the three racks has one.
   layouts: [4, 5, 6].map((nodes) => ({ nodes, brokers: nodes, voters: 3 })),
 };
 

@@ -13,6 +13,6 @@ export interface Recording {
   readonly records: readonly (Place & { readonly value: string | null })[];
   /** The offsets of the group `readers`. */
   readonly committed?: readonly Place[];
-  /** True if the saved data contains transactions. Nodes that simulate the older release cannot start on it. */
+  /** True if the saved data has transactions. All nodes then start as the current version, which supports them. */
   readonly hasDelivery?: boolean;
 }

@@ -1,4 +1,4 @@
-/** The workloads `sdk`, `kafka` and `plain`: they write and read the topics of the plan, into one history per topic. */
+/** Writes and reads the plan's topics with the SDK, with Kafka clients and with raw gRPC calls, and checks them. */
 import { partitionName } from '@relevo/base/ids';
 import { compareReplicas, logBatches } from '../checkers/replica-checker.ts';
 import { report } from '../cluster/run.ts';

@@ -26,13 +26,13 @@ const RECORDED_SETTINGS = {
   'log.retention.ms': '-1',
   'offsets.retention.minutes': String(2 ** 31 - 1),
 };
-/** Matches the partitions whose batches `LogRecorder` keeps. It excludes the workloads that do not need them. */
+/** Matches the partitions whose batches are copied for the final checks: all but those with these prefixes. */
 const RECORDED = /^(?!topic-|lossy|prices|events|again|signed|quiet|copy-)/;
 
 export class SwarmCluster extends CheckedCluster {
   /** Where clients connect first. */
   readonly bootstrap: readonly string[];
-  /** A broker that runs only after it was added. */
+  /** The id of an extra broker, which stays off until an admin operation adds it to the cluster. */
   readonly spare: number;
   /** A node that runs only after it was added as a voter. It exists if the plan changes the voters. */
   readonly spareVoter: number;
@@ -128,7 +128,7 @@ export class SwarmCluster extends CheckedCluster {
     this.boot(id);
   }
 
-  /** Nothing starts the node during `work`. Afterwards it is started. */
+  /** Prevents any restart of the node while `work` runs, and starts the node afterwards. */
   async keepDown(id: number, work: () => Promise<void>): Promise<void> {
     this.#holds.set(id, (this.#holds.get(id) ?? 0) + 1);
     await work();
@@ -155,7 +155,7 @@ export class SwarmCluster extends CheckedCluster {
     }
   }
 
-  /** Waits until the cluster is healthy, and has raised its metadata version to what the nodes support. */
+  /** Waits until the cluster is healthy, and its metadata version allows transactions if all nodes support them. */
   untilFeatures(): Promise<void> {
     const wanted = TRANSACTIONS_LEVEL - (this.outdated.size > 0 ? 1 : 0);
     return this.until(() =>
@@ -169,8 +169,7 @@ export class SwarmCluster extends CheckedCluster {
     const isBroker = id < this.#plan.brokers || id === this.spare;
     const isOnlyVoter = !isBroker && this.voters.includes(id);
     const { steps } = this.#plan;
-    // While any node runs the old version, only those in `controller.quorum.voters` can be
-    // controllers.
+    // The extra broker may get the controller role only when no node runs the old version any more.
     const mayJoin = this.outdated.size === 0;
     const isHeir = id === this.spare && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {

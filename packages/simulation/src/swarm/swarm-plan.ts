@@ -1,6 +1,6 @@
 /**
- * What a run of the swarm does, as plain data. Any entry of `topics`, `workloads`, `steps` and `settings` can be
- * removed: the rest is still a valid plan.
+ * The plan of a randomized ("swarm") run, as plain data. It stays valid if any entry of `topics`,
+ * `workloads`, `steps` or `settings` is removed, so a failing plan can be reduced.
  */
 import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
 import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
@@ -145,9 +145,9 @@ export interface Step {
   readonly node: number | 'leader' | 'controller';
   /** An event, such as an election, that the fault waits for from `atMs` on. It then hits the node concerned. */
   readonly trigger?: Trigger;
-  /** Seeds the step's own choices. */
+  /** The seed for the random choices within this fault or operation. */
   readonly seed: number;
-  /** In runs with two mirrored clusters: during which phase of which takeover the fault comes, and what it hits. */
+  /** In runs with two mirrored clusters: the switchover or failover that the fault disturbs, and when and where. */
   readonly during?: {
     readonly round: number;
     readonly phase: RoundPhase;
@@ -162,9 +162,9 @@ export type RoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
 export interface Round {
   readonly kind: 'switch' | 'failover' | 'drill';
   readonly loadMs: number;
-  /** What befalls the old site before a failover. */
+  /** The fault that hits the active cluster before the failover. */
   readonly disaster: 'none' | 'cut off' | 'power cut';
-  /** Whether the old cluster rejoins so late that over half of the compacted topic's tombstone retention has passed. */
+  /** Whether half of `delete.retention.ms` passes before the old cluster becomes a mirror of the new one. */
   readonly isLate: boolean;
 }
 
@@ -190,7 +190,7 @@ export const APPLICATIONS = [
 export type Application = (typeof APPLICATIONS)[number];
 
 export interface SitesPlan {
-  /** The delay each way between the sites. */
+  /** The one-way network delay between the two clusters. */
   readonly distanceMs: number;
   readonly applications: readonly Application[];
   readonly rounds: readonly Round[];
@@ -223,7 +223,7 @@ export interface SwarmPlan extends Layout {
   readonly steps: readonly Step[];
   /** How many nodes the faults may damage. Default: 1. */
   readonly damagedMax?: number;
-  /** At the end, the directories of damaged nodes are checked too, and all nodes must stop cleanly. */
+  /** Whether the final checks also cover damaged disks, and require a clean shutdown of all nodes. */
   readonly isInspected?: boolean;
   /** Whether faults begin only after new logs have moved from the shared journal to their own files. Default: false. */
   readonly isSettled?: boolean;

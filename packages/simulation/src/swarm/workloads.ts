@@ -25,7 +25,7 @@ const OLDEST = 8;
 /** Called when the faults are over. Stops the workload, and rejects if it finds an anomaly. */
 export type Finish = () => Promise<unknown>;
 
-/** The function that starts each workload. `records.ts` starts those that are missing here. */
+/** The function that starts each workload, except `sdk`, `kafka` and `plain`, which `startRecords` starts. */
 export const STARTERS: Readonly<
   Partial<Record<WorkloadName, (swarm: Swarm) => Finish | Promise<Finish>>>
 > = {

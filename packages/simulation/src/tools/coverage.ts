@@ -2,7 +2,7 @@
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { LogLine } from '../world/world.ts';
 
-/** The log lines that stand for a change of state. A test checks that the product has each of them. */
+/** The broker log messages that count as state changes for coverage. A test checks that they all still exist. */
 export const TRANSITIONS: readonly string[] = [
   'became the active controller',
   'no longer the active controller',

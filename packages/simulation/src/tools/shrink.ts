@@ -3,7 +3,7 @@
 export interface Shrunk<Plan> {
   readonly plan: Plan;
   readonly runs: number;
-  /** False: the limit of runs was reached while there were smaller plans to try. */
+  /** False if the search used up its runs while there were still smaller plans to try. */
   readonly isMinimal: boolean;
 }
 
@@ -43,7 +43,7 @@ export function shorter<Item>(items: readonly Item[], lengthMin = 0): Item[][] {
 export const lower = (count: number): number[] =>
   Array.from({ length: count - 1 }, (_, at) => at + 1);
 
-/** Identifies the checker behind a failure message: by its name, or else by the first sentence without numbers. */
+/** Returns the kind of a failure: its message's prefix, such as `P6`, or its first sentence with numbers masked. */
 export function checkerOf(message: string): string {
   const [line = ''] = message.replace(/^seed .*? ms: (\d+ anomalies:\s+)?/, '').split('\n');
   const name = /^(?:[A-Z]\d|[a-z-]+|[A-Z]\d [a-z-]+)(?=:)/.exec(line)?.[0];

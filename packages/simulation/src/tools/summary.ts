@@ -1,4 +1,4 @@
-/** Sums up the runs of many seeds. */
+/** Adds up the statistics of many simulation runs. */
 import type { Outcome } from './job.ts';
 
 /** The totals of a set of simulation runs, as the option `--json` writes them. */
@@ -59,7 +59,7 @@ export class Totals {
     this.#wholeMs.push(...figures.wholeMs);
   }
 
-  /** One line about the seeds so far. The speed-up is that of all workers together. */
+  /** Returns a progress line, with the number of seeds run so far and the combined speed of all workers. */
   progress(realSeconds: number): string {
     const { seeds, failedSeeds, virtualSeconds } = this.#sums;
     return (

@@ -23,8 +23,8 @@ export interface TidyOptions {
 }
 
 /**
- * Created topics exist; deleted ones do not, and have no directories left. A directory with damaged
- * metadata cannot be matched to a deleted topic, so it is kept and logged.
+ * Checks that all created topics exist, and that deleted topics are gone, with their directories. A
+ * directory whose topic id is damaged may remain, if the broker has logged that it keeps it.
  */
 export async function checkTidy(
   world: World,

@@ -1,4 +1,4 @@
-/** A compacted topic with few keys. The latest acknowledged record of each must stay, and no deleted key may come back. */
+/** Writes a few keys to a compacted topic, and checks that each keeps its latest value, or stays deleted. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import type { Producer, Relevo } from '@relevo/client';
@@ -50,7 +50,7 @@ export class CompactedKeys {
     );
   }
 
-  /** Creates the compacted topic. It retries, because that fails until all brokers have announced the feature. */
+  /** Creates the compacted topic. It retries, as a new cluster refuses until all brokers report their features. */
   async createTopic(client: Relevo, settings: Record<string, number> = {}): Promise<void> {
     const prng = this.#prng;
     const config = {

@@ -35,7 +35,7 @@ export interface Forgery {
 export interface ForgeriesOptions {
   /** Forge only messages that no real voter could send. A cluster without a secret would accept plausible ones. */
   readonly impossibleOnly: boolean;
-  /** The highest term in the quorum. Anybody can ask for it. */
+  /** Returns the current Raft term. It is no secret, so a real intruder would know it too. */
   readonly term: () => number;
 }
 

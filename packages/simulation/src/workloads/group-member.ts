@@ -131,8 +131,8 @@ export class GroupMember implements GroupInstance {
       ledger.processed(numbered);
     };
     if (style === 'run') {
-      // With concurrency by key, records finish out of order, so a rebalance can deliver finished
-      // ones again. Gentle runs allow no such duplicates.
+      // If keys are processed concurrently, records finish out of offset order, so a rebalance can
+      // deliver finished ones again. Avoid that in runs without faults, which allow no duplicates.
       const by = this.#options.isGentle
         ? 'partition'
         : this.#prng.pick(['key', 'partition'] as const);

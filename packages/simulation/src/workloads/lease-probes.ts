@@ -7,7 +7,7 @@ import { repeat } from './rig.ts';
 const PROBE_EVERY_MS = 100;
 const ONE_BYTE = { leaderEpoch: -1, maxBytes: 1, atLeastOne: true };
 
-/** Reads at all brokers that believe they lead, until the returned function is called. */
+/** Keeps reading from replaced leaders, to check that they refuse. The returned function stops that. */
 export function probeLeases(cluster: CheckedCluster): () => Promise<void> {
   const { world } = cluster;
   const allowedMs = cluster.config(0)['broker.session.timeout.ms'] + PROBE_EVERY_MS;

@@ -1,8 +1,8 @@
 /**
  * A simulated intruder calls the cluster's internal services: without authentication, with a wrong
- * secret, with invented credentials, or with replayed messages. All of its messages must be
- * rejected (N2). In some runs the cluster has no secret. Then it sends what no node could send, and
- * raises the quorum's term as far as it can.
+ * secret, with invented credentials, or with replayed messages. All calls must be rejected
+ * (invariant N2). If the cluster has no secret, the intruder instead sends Raft messages that no
+ * real node could send, and tries to drive up the term.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
@@ -26,7 +26,7 @@ const TERMS_MAX = 10_000;
 const OPEN_TERMS_MAX = 100_000;
 /** The deadline of a forged call, which is needed because a frozen node does not answer. */
 const CALL_MS = 5_000;
-/** At most this many overheard streams are kept. */
+/** The most streams between nodes that the simulated intruder records, to replay them later. */
 const OVERHEARD_MAX = 50;
 
 export interface OutsiderOptions {
@@ -38,7 +38,7 @@ export interface OutsiderOptions {
   readonly topics?: number;
 }
 
-/** Starts an outsider next to any scenario. Returns a function that stops it, and checks that it has changed nothing. */
+/** Starts a simulated intruder. The returned function stops it, and checks that the cluster is unchanged. */
 export const startOutsider = (rig: Rig, options: OutsiderOptions): Promise<() => Promise<void>> =>
   new Outsider(rig, options).start();
 
@@ -81,7 +81,7 @@ class Outsider {
     };
   }
 
-  /** The highest term that a node knows. */
+  /** The highest Raft term of any node. */
   #term(): number {
     const { cluster } = this.#rig;
     return Math.max(0, ...cluster.ids.map((id) => cluster.node(id)?.quorum()?.term ?? 0));
@@ -172,7 +172,7 @@ class Outsider {
     const ended = new Promise<RpcError | undefined>((resolve) => {
       if (way === 'plain' && method.kind === 'unary' && request !== undefined) {
         const call = channel.call({ ...method, kind: 'unary' }, request, { deadlineMs: CALL_MS });
-        // The cast is safe, because a call rejects only with an RpcError.
+        // A call rejects only with an RpcError, so the cast of `error` below is safe.
         call.then(
           () => resolve(undefined),
           (error: unknown) => resolve(error as RpcError),

@@ -11,7 +11,7 @@ import { KAFKA_SETTINGS, KafkaClients } from './kafka/kafka-clients.ts';
 
 const DAY_MS = 86_400_000;
 export const SESSION_TIMEOUT_MS = 2_000;
-/** The expiration of producer ids and transactional ids, in the runs that let them expire. */
+/** The time after which idle producer ids and transactional ids expire, in the runs that test expiry. */
 export const EXPIRATION_MS = 1_200;
 
 export interface Stage {

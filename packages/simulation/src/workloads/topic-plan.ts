@@ -1,4 +1,4 @@
-/** Topics and the load on them, as plain data. */
+/** The part of a random test plan that describes its topics and the records to send to them. */
 import type { Prng } from '../world/prng.ts';
 
 const HOUR_MS = 3_600_000;

@@ -43,7 +43,7 @@ export interface TopicsOptions {
   readonly world: World;
   readonly client: Relevo;
   readonly plan: LoadPlan;
-  /** Adds Kafka protocol clients. With `follows` they consume during the run; no topic may be deleted then. */
+  /** Adds Kafka protocol clients. If `follows` is set, one consumes during the run, and no topic may be deleted. */
   readonly kafka:
     | { readonly producers: number; readonly follows?: boolean; readonly hasProxies?: boolean }
     | undefined;
@@ -256,7 +256,8 @@ export class Topics {
 
   /**
    * Reads and checks all topics, and returns each partition's start and end offset. `readPlainly`
-   * adds a second read without the SDK, and returns the consumer name under which it was recorded.
+   * may read a topic once more, without the SDK. It returns that reader's name in the topic's
+   * `history`.
    */
   async check(readPlainly?: (topic: Topic) => Promise<string>): Promise<Map<Topic, Extent[]>> {
     const extents = new Map<Topic, Extent[]>();
@@ -414,7 +415,7 @@ class Reader {
     if (!isDamage || !this.#options.mayBeDamaged()) throw error;
     this.#options.world.count('reader refused damaged bytes');
     await this.#options.world.sleep(REREAD_MS);
-    // Seeking drops the fetched records and fetches them again.
+    // Seek each partition to its next unread offset, so that the consumer fetches the batch again.
     const { name: topic, partitions } = this.#topic;
     for (let partition = 0; partition < partitions; partition++) {
       await this.#consumer.seek({ topic, partition, offset: this.next(partition) });

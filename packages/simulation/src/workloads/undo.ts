@@ -42,7 +42,7 @@ interface ModelTopic {
   readonly values: Map<string, boolean>;
   readonly group: Progress;
   readonly queue: Progress;
-  /** The next sequence of a producer that starts again at 0 after each deletion, as older SDKs do. */
+  /** The test producer's next sequence number. As in older SDKs, it restarts at 0 when the topic is deleted. */
   sequence: number;
   epoch: number;
 }
@@ -113,8 +113,8 @@ export class UndoWorkload {
     await cluster.until(() => [...cluster.unhealthy(), ...cluster.unstable().filter(isOwn)]);
     const logs = [...cluster.logs()];
     const own = logs.filter(([name]) => isOwn(name));
-    // Hide the producer ids of non-transactional batches, or `checkLogs` would see open
-    // transactions.
+    // `checkLogs` takes each batch with a producer id as transactional, so clear the id of those
+    // that are not.
     const transactional = own.map(
       ([name, log]) =>
         [

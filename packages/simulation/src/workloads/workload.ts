@@ -1,4 +1,4 @@
-/** What all workloads use: a client of the production SDK, and values that show damage. */
+/** Helpers for all workloads: connecting an SDK client, and making and parsing padded record values. */
 import type { Buffer } from 'node:buffer';
 import { Relevo } from '@relevo/client';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';

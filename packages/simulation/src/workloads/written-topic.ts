@@ -1,4 +1,4 @@
-/** A topic in which every send must succeed. It remembers the receipts, and compares readers and replicas with them. */
+/** Writes to a topic, where every send must succeed, and checks consumers and replicas against the acks. */
 import { partitionName } from '@relevo/base/ids';
 import type { ConsumedRecord, DefaultData, Producer, Relevo } from '@relevo/client';
 import { check } from '../cluster/run.ts';
@@ -7,7 +7,7 @@ import type { Prng } from '../world/prng.ts';
 import { readUntil } from './rig.ts';
 import type { Rig } from './rig.ts';
 
-/** Every value contains this, so a message with it carries records. */
+/** A text in every record value, by which a fault can recognise the network messages that carry records. */
 export const MARK = '~~~~~~~~';
 
 interface Written {
@@ -127,7 +127,7 @@ export class WrittenTopic {
     const place = this.#place(partition, offset);
     check(offset === next, `L5: a reader got ${place}, but offset ${next} was next`);
     const wanted = this.#written[partition]?.[offset];
-    // `wanted` is undefined if the record's acknowledgement has not arrived yet.
+    // A record can be read before its producer has the acknowledgement. It is not compared then.
     if (
       wanted === undefined ||
       (wanted.value === String(value) && wanted.leaderEpoch === leaderEpoch)

@@ -12,7 +12,7 @@ export const SECTOR_BYTES = 512;
 export class GrowingBytes {
   #buffer: Uint8Array = new Uint8Array(0);
   size = 0;
-  /** Counts the changes other than appends, so that a reader knows whether what it has read still holds. */
+  /** Counts overwrites and truncations. While it stays the same, bytes that were read earlier are still valid. */
   rewrites = 0;
 
   write(bytes: Uint8Array, position: number): void {
@@ -102,7 +102,7 @@ export class DiskImage {
     return this.#root;
   }
 
-  /** The number of the latest change. A sync that starts now covers all up to it. */
+  /** The sequence number of the disk's latest change. An fsync that starts now covers only changes up to it. */
   get sequence(): number {
     return this.#sequence;
   }

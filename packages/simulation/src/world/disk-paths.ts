@@ -5,7 +5,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 export const partsOf = (path: string): string[] =>
   path.split('/').filter((part) => part !== '' && part !== '.');
 
-/** The limit of common file systems. */
+/** The longest file name that common file systems allow. */
 const NAME_BYTES_MAX = 255;
 
 /** Checks a name that will be created. */

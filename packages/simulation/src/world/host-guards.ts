@@ -1,7 +1,6 @@
 /**
- * While a simulated event runs, everything that would bring in real time, real randomness or real
- * I/O throws. The stubs are installed once per run and do nothing between batches of events, so the
- * test runner keeps its clock and timers.
+ * Makes the real clock, randomness and I/O throw when simulated code uses them, to keep runs
+ * deterministic. While no simulated code is running, they work as usual, for the test runner.
  */
 import childProcess from 'node:child_process';
 import nodeCrypto from 'node:crypto';

@@ -6,7 +6,7 @@
  */
 import type { Random } from '@relevo/base/ports';
 
-/** How many draws a world has made, and the last one. Equal runs end with equal recorders. */
+/** The count of a run's random numbers, and the last of them. Two runs of the same seed must agree on both. */
 export interface DrawRecorder {
   draws: number;
   last: number;

@@ -1,8 +1,8 @@
 /**
- * Runs events until a scenario is done. Between two events, all microtasks and `process.nextTick`
- * callbacks run, through `process._tickCallback`: Node itself calls it between two timers, and it
- * takes 40 ns where a turn of the host's event loop takes 1,500 ns. Without it, each event takes a
- * turn. The host gets a turn every few milliseconds, so that a test runner stays alive.
+ * Runs simulated events until a scenario is done. Between two events, it runs all microtasks and
+ * `process.nextTick` callbacks by calling Node's internal `process._tickCallback`. That takes 40
+ * ns, whereas a turn of the real event loop, which is the fallback, takes 1,500 ns. It still yields
+ * to the real event loop regularly, so that the test runner keeps working.
  */
 import { installHostGuards, uninstallHostGuards, withoutHost } from './host-guards.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -77,7 +77,7 @@ class Stepper {
     this.#options = options;
   }
 
-  /** Runs events for a while. Returns false when the scenario is done. */
+  /** Runs events for about `BATCH_MS` of real time. Returns false when the scenario is done. */
   batch(drain: Drain | undefined): boolean {
     const { done } = this.#options;
     if (drain === undefined) {

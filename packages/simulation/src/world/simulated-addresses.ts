@@ -29,7 +29,7 @@ interface DnsRecord {
 export class SimulatedAddresses {
   readonly #scheduler: Scheduler;
   readonly #prng: Prng;
-  /** The hosts whose addresses change, each with its records, newest first. */
+  /** The hosts whose IP addresses change, each with the history of its DNS entries, newest first. */
   readonly #hosts: Map<string, AddressChanges & { readonly records: DnsRecord[] }> = new Map();
   /** Maps each IP address that was released or newly assigned to its current host, or to undefined if it is free. */
   readonly #holders: Map<string, string | undefined> = new Map();

@@ -1,4 +1,4 @@
-/** Compression in a simulation: synchronous gzip. The libraries of the other codecs use threads. */
+/** Simulations support only gzip, run synchronously. The other codecs use threads, which are not deterministic. */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { malformed, tooLarge } from '@relevo/record/compression';
 import type { CompressionCodecs, CompressionType } from '@relevo/record/compression';

@@ -83,7 +83,7 @@ export interface LinkProfile {
   /** The probability that a packet is up to `tailMs` late, as if it were lost and retransmitted. */
   readonly tailChance: number;
   readonly tailMs: number;
-  /** How often a packet finds its connection broken. */
+  /** The probability that sending a packet resets its connection. */
   readonly breakChance: number;
   readonly bytesPerMs: number;
 }
@@ -155,7 +155,7 @@ const EPHEMERAL_PORT_FIRST = 40_000;
 
 export class NetworkHost {
   readonly name: string;
-  /** False: powered off or frozen. Nothing comes from it, not even a refusal. */
+  /** False while the host is powered off or frozen. It then sends nothing, not even "connection refused". */
   up = true;
   readonly listeners: Map<number, Acceptor> = new Map();
   nextPort: number = EPHEMERAL_PORT_FIRST;
@@ -252,9 +252,9 @@ export class ConnectionEnd {
   lanes: readonly Lane[] = [];
   /** `dead`: the process is gone, and the peer has not been told. */
   state: 'open' | 'closed' | 'dead' = 'open';
-  /** A keepalive timer is running. */
+  /** True while a keepalive timer runs for this end of the connection. */
   watched = false;
-  /** The address that the owner's host had when the connection was opened. */
+  /** This end's IP address at the time when the connection was opened. */
   ip = '';
   #hasHost: () => boolean = () => true;
 
@@ -312,7 +312,7 @@ export class ConnectionEnd {
     this.#sayReset(reason);
   }
 
-  /** Kills this end without telling the peer, as in a power cut. `hasHost` tells whether its IP is in use later. */
+  /** Kills this end without telling the peer. Later packets get a reset if `hasHost()`: some host has its IP. */
   die(hasHost: () => boolean): void {
     if (this.state !== 'open') return;
     this.#hasHost = hasHost;

@@ -1,4 +1,4 @@
-/** The real hashes, which are deterministic. PBKDF2 takes its time from the simulated clock. */
+/** Cryptography for simulations. It uses the real hash functions, and gives PBKDF2 a fixed simulated duration. */
 import { createHash, createHmac, pbkdf2Sync } from 'node:crypto';
 import type { Cryptography, Timers } from '@relevo/base/ports';
 

@@ -16,9 +16,9 @@ import type { EventOwner, Scheduler } from './scheduler.ts';
 
 export interface DiskFault {
   readonly operation: DiskOperation;
-  /** Only paths that match. Default: all. */
+  /** The fault hits only paths that match this. Default: all paths. */
   readonly path?: RegExp;
-  /** Default: IO. */
+  /** The error code with which the operation fails. Default: `IO`. */
   readonly code?: DiskErrorCode;
   /** How many matching operations fail. Default: 1. */
   readonly times?: number;
@@ -75,7 +75,7 @@ export class SimulatedDisk implements PortedDisk {
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
   /** Listeners for each write. They get the path that the file was opened with, and must copy what they keep. */
   readonly writeListeners: Set<(path: string, bytes: Uint8Array) => void> = new Set();
-  /** The open files whose latest appends are still buffered in the process. `writeListeners` already got those. */
+  /** The open files with appends that the process still buffers, although `writeListeners` were told of them. */
   readonly tails: Set<DiskFile> = new Set();
   /** Called before each operation, with the error that it is going to fail with. */
   readonly operationListeners: Set<

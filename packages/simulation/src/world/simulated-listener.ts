@@ -1,4 +1,4 @@
-/** The server side: a listener, its connections, and their streams. */
+/** The server side of simulated gRPC: a listener, its connections, and their streams. */
 import { ConnectionHolds } from '@relevo/base/connection-holds';
 import { messageOf } from '@relevo/base/errors';
 import { ANONYMOUS, RpcError } from '@relevo/base/ports';

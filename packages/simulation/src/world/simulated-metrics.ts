@@ -1,4 +1,4 @@
-/** The `Metrics` port as plain numbers. For checkers. */
+/** An implementation of `Metrics` that keeps the values in memory, where checkers can read them. */
 import type { Counter, Gauge, Histogram, Measured, Metrics } from '@relevo/base/ports';
 
 type Labels = Readonly<Record<string, string>>;

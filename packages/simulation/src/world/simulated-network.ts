@@ -13,9 +13,9 @@ import { SimulatedAddresses } from './simulated-addresses.ts';
 import { Connection, Lane, Link, NetworkHost } from './simulated-connection.ts';
 import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-connection.ts';
 
-/** A server disconnects a paused client after this many times `keepaliveMs`: a ping's interval plus timeout. */
+/** A gRPC server disconnects a paused client after `keepaliveMs` times this, as its ping goes unanswered. */
 const PAUSED_KEEPALIVES = 1.5;
-/** Some calls keep a connection open past its keepalive timeout. The server checks this often if they still do. */
+/** A call can ask to keep a silent connection open past its keepalive timeout. That is rechecked at this interval. */
 const HOLD_CHECK_MS = 500;
 
 export const DEFAULT_LINK: LinkProfile = {
@@ -190,7 +190,7 @@ export class SimulatedNetwork {
     this.#linksChanged();
   }
 
-  /** Off: the host sends nothing, not even refusals, and its connections go silent. */
+  /** Turns a host on or off. While it is off, it answers neither new nor existing connections. */
   setHostUp(name: string, up: boolean): void {
     this.host(name).up = up;
     this.#linksChanged();
@@ -223,7 +223,7 @@ export class SimulatedNetwork {
     this.addresses.stopped(host.name);
   }
 
-  /** A paused process does not answer the pings of the gRPC servers that it has dialled. */
+  /** Makes gRPC servers close their connections to a paused client if it stays paused past their ping timeout. */
   processPaused(owner: EventOwner, isStillPaused: () => boolean): void {
     for (const { client, server } of this.#connections) {
       if (client.owner === owner && server.handler?.holds !== undefined)
@@ -254,7 +254,7 @@ export class SimulatedNetwork {
     });
   }
 
-  /** Closes a connection end if its peer is still silent after the delay, once no call keeps it open any longer. */
+  /** Closes a connection if the peer is still silent after `delayMs`. A running call can ask to postpone that. */
   #closeIfSilent(end: ConnectionEnd, delayMs: number, isSilent: () => boolean): void {
     const facts = { kind: 'keepalive', target: end.label, owner: end.owner };
     const sinceMs = this.scheduler.nowMs;
@@ -341,8 +341,7 @@ export class SimulatedNetwork {
       scheduler.after(there.delayUs(), facts('syn'), () => {
         if (settled || !there.open || !back.open) return;
         scheduler.after(back.delayUs(), facts('syn-ack', from.owner), () => {
-          // Look for the listener only now: it may have gone away while the connecting process was
-          // frozen.
+          // Look up the listener only at the end of the handshake, as it may have closed meanwhile.
           if (!back.open || addresses.holderOf(ip) !== holder) return;
           const listener = target.listeners.get(port);
           unanswered.delete(ip);

@@ -49,7 +49,7 @@ export interface KillOptions {
    * decides whether unsynced data is kept, lost or torn.
    */
   readonly unsynced: 'keep' | 'lose';
-  /** The whole host goes silent: peers get no resets, and dials are not refused. Default: false. */
+  /** If true, the host stops answering too: peers get no resets and no "connection refused". Default: false. */
   readonly silent?: boolean;
 }
 

@@ -1,9 +1,8 @@
 /**
- * Simulated TCP connections. The bytes arrive in order, in pieces that have nothing to do with how they were
- * sent.
+ * Simulated TCP connections. The bytes arrive in order, but are split and merged at random.
  *
- *     send ──> unsent ──> the network ──> inbox ──> onBytes
- *              onSent when it leaves      while the owner is paused
+ * Sent bytes are queued until the receiver's window has room, and `onSent` is called when they leave
+ * that queue. Received bytes are buffered while the socket is paused, and then passed to `onBytes`.
  */
 import { assert } from '@relevo/base/assert';
 import type { Listener, Socket, SocketEvents, SocketHandler, Sockets } from '@relevo/base/ports';

@@ -1,6 +1,6 @@
 /**
- * A bucket that all hosts of a world share. A request takes effect in one event and is answered in another. Only the answer
- * belongs to the caller's process, so the request of a killed process still takes effect.
+ * A simulated object store that all hosts share. A request takes effect and is answered at separate
+ * times. If the caller is killed, its pending requests still take effect.
  */
 import { assert, defined } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
@@ -22,13 +22,13 @@ const PAGE_KEYS_MAX = 50;
 export interface StoreRequest {
   readonly host: string;
   readonly operation: 'put' | 'get' | 'list' | 'delete';
-  /** For a listing, the folder. */
+  /** The object's key, or the folder for a `list` request. */
   readonly key: string;
 }
 
-/** What becomes of a request. Times count from the call. */
+/** The planned result and timing of a request to the object store. Delays count from when it was sent. */
 export interface Outcome {
-  /** The delay until the request takes effect, or undefined if it never does. It may follow an error response. */
+  /** The delay until the request takes effect, even if it has failed by then. Undefined if it never does. */
   readonly effectMs?: number;
   readonly answerMs: number;
   readonly error?: StoreErrorCode;
@@ -37,11 +37,11 @@ export interface Outcome {
 }
 
 export interface StoreFaults {
-  /** The mean time of a request. */
+  /** The mean response time of the object store. */
   readonly latencyMs: number;
   /** The probability that a request fails without an effect. */
   readonly failureChance: number;
-  /** The probability that a request fails but takes effect. Half of these do so only after the failure. */
+  /** The probability that a request returns an error but still takes effect, sometimes much later. */
   readonly lostAnswerChance: number;
   /** The probability that a request succeeds late. */
   readonly stallChance: number;
@@ -69,7 +69,7 @@ export const drawStoreFaults = (prng: Prng): StoreFaults => ({
 
 export class SimulatedStore {
   readonly objects: Map<string, Uint8Array> = new Map();
-  /** Each page of a listing counts as a request. */
+  /** The number of requests so far, by operation. Each page of a listing counts as one. */
   readonly requests: Record<StoreRequest['operation'], number> = {
     put: 0,
     get: 0,
@@ -79,9 +79,9 @@ export class SimulatedStore {
   /** Called just before a request takes effect. */
   readonly listeners: Set<(request: StoreRequest) => void> = new Set();
   faults: StoreFaults = HEALTHY_STORE;
-  /** A write to a key that exists is REFUSED, as in a locked bucket. */
+  /** If true, overwriting an existing object fails with REFUSED, as in a bucket with object lock. */
   refusesReplacing = false;
-  /** The deletion of these keys is REFUSED. */
+  /** Selects the objects whose deletion fails with REFUSED. */
   undeletable: (key: string) => boolean = () => false;
   /** The number of requests that have yet to take effect. */
   pending = 0;

@@ -137,7 +137,7 @@ export class SimulatedStream<In, Out> implements MessageStream<Out> {
     this.#flush();
   }
 
-  /** Ends the stream for its owner. `onEnd` is called in a separate turn. */
+  /** Ends this side of the stream without telling the peer. `onEnd` is called asynchronously. */
   finish(error: RpcError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;

@@ -41,7 +41,7 @@ export class SimulatedTransport implements Transport {
     this.#owner = owner;
   }
 
-  /** Simulated calls do not name the cluster that they are meant for. */
+  /** Opens a channel. Unlike the real transport, it does not check that the peer is in the expected cluster. */
   dial(address: string, _expected?: ExpectedCluster, login?: Login): Channel {
     assertAlive(this.#owner);
     parseAddress(address);
@@ -78,7 +78,7 @@ function assertAlive(owner: EventOwner): void {
   assert(owner.alive, 'a dead process does not use the network', { process: owner.name });
 }
 
-/** The codec for a direction without messages. */
+/** The codec for a stream direction that carries no messages, such as the client's in a server stream. */
 const NOTHING: Codec<never> = {
   encode: () => new Uint8Array(0),
   decode: () => {
@@ -114,9 +114,9 @@ class SimulatedChannel implements Channel, PacketHandler {
   #nextStream = 1;
   /** Streams that wait for a connection. */
   #waiting: PendingStream[] = [];
-  /** By stream id: the streams on the current connection and on those that are draining. */
+  /** The open streams by id, including those that are still finishing on an old connection after a GOAWAY. */
   readonly #streams: Map<number, PendingStream & { end: ConnectionEnd }> = new Map();
-  /** Receives the body of a unary response, which comes with the status. */
+  /** By stream id, the callback for a unary call's response body, which arrives in the `status` packet. */
   readonly #answers: Map<number, (body: Uint8Array | undefined) => void> = new Map();
 
   constructor(
@@ -274,8 +274,7 @@ class SimulatedChannel implements Channel, PacketHandler {
       seenStarts: this.seenStarts?.(),
       body: body?.slice(),
     };
-    // Erasing the message types is safe, because the stream encodes and decodes with its own
-    // codecs.
+    // The cast below drops the message types. That is safe, as the stream has its own codecs.
     const entry = {
       id,
       open,
@@ -310,7 +309,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     }
   }
 
-  /** Ends a silent connection whose peer has moved, as `runtime/src/grpc-connection.ts` does. */
+  /** Closes a connection if the peer is silent and DNS now has another IP for it, as the real transport does. */
   async #watchSilence(end: ConnectionEnd): Promise<void> {
     const { addresses, scheduler, keepaliveMs } = this.#network;
     const { name } = parseAddress(this.address);

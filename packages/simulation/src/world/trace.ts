@@ -1,7 +1,4 @@
-/**
- * What a run did: a hash, which must be equal for two runs of one seed, and the last lines as a
- * readable transcript.
- */
+/** Records a run's events: as a hash, to check that a seed replays identically, and as a readable transcript. */
 
 /** Caches the hash of a text. Event kinds and targets are few and repeat often. */
 const TEXT_HASHES = new Map<string, number>();
@@ -22,7 +19,7 @@ function hashOfText(text: string): number {
   return hash;
 }
 
-/** A 32-bit FNV-1a hash. Of long input it covers only the two ends. */
+/** A 32-bit FNV-1a hash of the length, the first 48 bytes and the last 16 bytes. */
 export function bytesHash(bytes: Uint8Array): number {
   let hash = 0x811c9dc5 ^ bytes.length;
   const head = Math.min(bytes.length, 48);
@@ -53,7 +50,7 @@ export class Trace {
     return this.#events;
   }
 
-  /** 16 hexadecimal digits over all events so far, in order. */
+  /** The hash of all events so far, as 16 hexadecimal digits. */
   get hash(): string {
     const hex = (word: number): string => (word >>> 0).toString(16).padStart(8, '0');
     return hex(this.#high) + hex(this.#low);

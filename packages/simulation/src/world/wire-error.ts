@@ -1,4 +1,4 @@
-/** Errors over the simulated wire: what a handler threw, and what the caller gets. */
+/** Converts the errors of gRPC handlers to the form that the simulated network carries, and back. */
 import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';

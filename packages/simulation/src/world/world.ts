@@ -59,7 +59,7 @@ export interface Tally {
   unknown: number;
   failed: number;
   elections: number;
-  /** From each fault that removed a leader to the first record acknowledged by the next leader. */
+  /** For each fault that removed a leader, the time until the next leader acknowledged its first record. */
   readonly failoverMs: number[];
   /** For each fault, the time from its end until the cluster was fully healthy again. */
   readonly wholeMs: number[];
@@ -87,7 +87,7 @@ export interface Directions {
 
 const BOTH: Directions = { out: true, into: true };
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
-/** Debug lines that faults wait for, or that checkers count. */
+/** Debug messages that are output at any log level, because faults wait for them or checkers count them. */
 const ALWAYS_HEARD: ReadonlySet<string> = new Set(['in-sync set grown', 'in-sync set shrunk']);
 /** Log events that fail the run: a handler threw an unexpected error, or a message broke its schema. */
 const BUGS: ReadonlySet<string> = new Set([
@@ -276,7 +276,7 @@ export class World {
     return late.finally(() => this.logListeners.delete(listener));
   }
 
-  /** Adds a line to the transcript and to the trace hash. */
+  /** Adds a line to the run's transcript, and to the hash that checks whether the run is deterministic. */
   note(kind: string, target: string, text: string): void {
     this.trace.note(this.scheduler.nowUs, kind, target, text);
     observer()?.note(this.nowMs, kind, target, text);
@@ -335,7 +335,7 @@ export class World {
   }
 }
 
-/** `topic=orders partition=3`: log fields for the transcript. */
+/** Formats log fields for the transcript, as in `topic=orders partition=3`. */
 export function printFields(fields: LogFields): string {
   const print = (value: unknown): string => {
     if (value instanceof Error) return `${value.name}: ${value.message}`;

@@ -1,4 +1,4 @@
-/** The client applications of a run with two mirrored clusters. They use one at a time, and restart on errors. */
+/** The client applications of a run with two mirrored clusters. They use the active cluster, and restart on errors. */
 import { Buffer } from 'node:buffer';
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
@@ -63,7 +63,7 @@ function acknowledge({ stage, ports, name }: App, what: Reader | 'write', id: st
   stage.world.note('ack', name, `${what} ${id}`);
 }
 
-/** Adds a write to the model, and now and then registers a new schema for it. */
+/** Makes the next record to send, and tells the checker about it. Sometimes it first registers a new schema. */
 async function nextWrite(
   app: App,
   topics: readonly string[],
@@ -85,7 +85,7 @@ async function nextWrite(
     app.schema = { id, field };
   }
   const key = `w${model.writes.size}`;
-  // Some keys of the table are never written again, so that no later write hides their loss.
+  // In the compacted topic, use some keys only once, so that no later write can hide their loss.
   const entry =
     applications.includes('table') && topics.includes(PAYMENTS)
       ? {

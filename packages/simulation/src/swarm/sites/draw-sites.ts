@@ -93,8 +93,8 @@ function drawLosses(prng: Prng, rounds: readonly Round[]): SiteLoss[] {
     ...draw(0, 'create', 0.1),
     ...rounds.flatMap(({ kind }, round) => [
       ...draw(round, kind === 'switch' ? kind : 'failover', 0.2),
-      // Mostly interrupt the rejoin after a planned switch, to test failing back to the old
-      // cluster.
+      // A crash while the old cluster becomes a mirror is likelier after a switch, to test failing
+      // back.
       ...draw(round, 'rejoin', kind === 'switch' ? 0.6 : 0.2),
     ]),
   ];

@@ -9,7 +9,7 @@ interface Row {
 }
 
 export interface Booking {
-  /** The keys of the booking's records. If there are several, they are written in one transaction. */
+  /** The keys of records that are written together: in one transaction, if there are several. */
   readonly keys: readonly string[];
   outcome: 'unknown' | 'acknowledged' | 'refused';
 }

@@ -37,7 +37,7 @@ const MIRROR = 'other';
 const APPS = 'apps';
 /** The operator interrupts a command after this time, and repeats it. */
 const CALL = { timeoutMs: 8_000 };
-/** The timeout of slow commands: a switch may wait for two schema syncs, and a rejoin reads the whole registry. */
+/** The timeout of the mirror commands `switch` and `rejoin`, which may have to wait for the schema registry. */
 const SLOW_CALL = { timeoutMs: 30_000 };
 const LOOK_MS = 500;
 
@@ -112,7 +112,8 @@ export class Operator {
     if (kind === 'switch' && hasSource) await this.#switch();
     else {
       const moment = await this.#failOver();
-      // Require a consistent failover point, unless a planned switch had already copied everything.
+      // The failover must roll back to one consistent point, unless a planned switch had copied
+      // everything.
       if (kind !== 'switch' || this.#copyOfOrders()?.cut?.savedTopic) {
         check(
           moment?.isExact === true,
@@ -130,8 +131,9 @@ export class Operator {
   }
 
   /**
-   * Handles the new active cluster dying while the old one is becoming its mirror. Fails back to
-   * the old one if its data is sure to be consistent. Otherwise it returns `last` unchanged.
+   * Called if the new active cluster dies while the old one is becoming its mirror. Fails back to
+   * the old cluster if its data is sure to be consistent. Returns that handover, or else the `last`
+   * one.
    */
   async #fallBack({ isLate }: Round, last: Handover): Promise<Handover> {
     const site = this.#standby;

@@ -33,7 +33,7 @@ async function until(app: App, holds: () => boolean): Promise<void> {
   while (!holds()) await pause(app, LOOK_MS);
 }
 
-/** Sends one ledger record for each of `parts`, and notes the outcome. Rejects if the producer is fenced. */
+/** Sends one record for each name in `parts`, and tells the checker the outcome. Rejects if the producer is fenced. */
 async function book(
   app: App,
   parts: readonly string[],

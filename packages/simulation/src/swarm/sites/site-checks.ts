@@ -103,8 +103,8 @@ export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void
     const isFirst = topics.some(({ phase }) => phase === 'rejoining');
     for (const { sourceTopicId: topicId, name, moment, cut } of topics) {
       if (moment?.isReached !== true) continue;
-      // A cluster that is just becoming the mirror has only its own old data. So skip the
-      // `stranded.*` topics, in which the other cluster has saved truncated records.
+      // A former primary's first failover point has only its own data. Skip the `stranded.*`
+      // topics, which the other cluster created later to back up truncated records.
       if (isFirst && cut === undefined && name.startsWith('stranded.')) continue;
       for (const [partition, end] of moment.ends.entries()) {
         for (const { batch, atMs } of source.monitor.partitions.commits({ topicId, partition })) {

@@ -9,11 +9,11 @@ export const ORDERS = 'orders';
 /** Every transaction also writes to this topic. Its single partition shows the order of the transactions. */
 export const PAYMENTS = 'payments';
 export const TABLE = 'table';
-/** The pipeline copies ORDERS to this topic. */
+/** The output topic of the read-process-write application, which copies each record of ORDERS. */
 export const INVOICES = 'invoices';
 /** The topic of the clients that never change clusters. Their long transactions would block other topics' readers. */
 export const LEDGER = 'ledger';
-/** The `delete.retention.ms` of TABLE. */
+/** The `delete.retention.ms` of the test applications' compacted topic. */
 export const TOMBSTONES_MS = 600_000;
 
 export interface Row {
@@ -34,7 +34,7 @@ export interface Write {
 
 export type Reader = 'group' | 'queue';
 
-/** Tracks the record ids that were acknowledged in one way: as written, as consumed, or as a finished job. */
+/** The ids of the records with one kind of acknowledgement: of their write, offset commit, or job completion. */
 class Acknowledgements {
   /** The record ids that were acknowledged before the last change of clusters, and must have survived it. */
   readonly kept: Set<string> = new Set();
@@ -96,7 +96,7 @@ export class SiteModel {
     return stranded;
   }
 
-  /** Checks that `rows` has all undeleted keys that the compacted topic had when the clusters last changed roles. */
+  /** Checks that `rows` has each key of the compacted topic that survived the last handover and was never deleted. */
   *checkKeys(rows: readonly Row[]): Generator<string> {
     const keys = new Set(
       [...this.acknowledged.write.kept].flatMap((id) => this.writes.get(id)?.entry?.key ?? []),
@@ -107,10 +107,7 @@ export class SiteModel {
       yield `emptied: the old site had ${key}, which is now neither in its table nor saved`;
   }
 
-  /**
-   * Checks that the acknowledged writes lost in a failover (`stranded`) are among those the old
-   * cluster has `saved`.
-   */
+  /** Checks that each acknowledged write that a failover lost (`stranded`) is in the backup topics (`saved`). */
   *checkSaved(stranded: readonly string[], saved: Contents): Generator<string> {
     for (const topic of [ORDERS, PAYMENTS]) {
       const ids = keysOf(saved, topic);

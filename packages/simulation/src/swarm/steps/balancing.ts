@@ -8,7 +8,7 @@ import type { Action, StepContext, Swarm } from './step-context.ts';
 const ATTEMPTS = 3;
 const LOOK_MS = 250;
 const SPARE_LATE_MS = 2_000;
-/** The balancer starts by itself when no broker has come or gone for 5 s. */
+/** Long enough for the automatic balancer to start, which it does 5 s after a broker last joined or left. */
 const CALM_MS = 6_000;
 
 export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
@@ -23,8 +23,8 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
       cluster.damage.add(id);
       cluster.absent.add(id);
       cluster.dead.add(id);
-      // Sometimes cut all power too. Replicas that may have lost data then wait for the dead
-      // broker.
+      // Sometimes cut the power of all nodes too. A partition may then wait for the dead broker,
+      // because its other replicas might have lost records.
       const others = prng.chance(0.5) ? PROCESS_ACTIONS.powerCutAll(context) : undefined;
       await Promise.all([cluster.process(id).kill({ unsynced: 'lose', silent }), others]);
       noteRequests(context, id);
@@ -52,14 +52,15 @@ async function decommission(
     if ((await begin(context)) !== 'skipped') return added;
     await Promise.all([added, world.sleep(LOOK_MS)]);
   }
-  // All attempts have failed. If later ones cannot succeed either, bring the broker back to life.
+  // The decommission was refused. Restart a dead broker if old nodes or too few voters rule out a
+  // retry.
   const isHopeless =
     cluster.outdated.size > 0 || (cluster.voters.includes(id) && cluster.voters.length < 3);
   if (isHopeless) cluster.revive(id);
   return 'skipped';
 }
 
-/** Adds the spare node as a broker. In upgrade runs it is restarted first, to pick up its controller role. */
+/** Starts the extra node as a broker. Upgrade runs first reload its settings, which may now make it a controller. */
 async function addSpare(context: StepContext): Promise<void> {
   const { cluster, plan } = context;
   if (plan.steps.some(({ kind }) => kind === 'rollingUpgrade')) {
@@ -69,7 +70,7 @@ async function addSpare(context: StepContext): Promise<void> {
   await addBroker(context);
 }
 
-/** Marks dead broker `id` as awaited, once a partition logs that it is waiting for an absent eligible leader. */
+/** Adds the dead broker `id` to `cluster.requested` when a partition logs that it waits for an absent replica. */
 function noteRequests({ world, cluster }: Swarm, id: number): void {
   world.logListeners.add(({ event }) => {
     if (event.endsWith('an eligible leader is away') && cluster.image.brokers.has(brokerId(id)))

@@ -2,7 +2,7 @@
 import type { World } from '../../world/world.ts';
 
 export class Cuts {
-  /** Ends the one-way network cut that lasts beyond the other faults. Undefined if there is none. */
+  /** Ends the fault `permanentOneWay`, a network cut that outlasts the other faults. Undefined if there is none. */
   endPermanent: (() => void) | undefined;
   readonly #world: World;
   readonly #counts = new Map<string, number>();

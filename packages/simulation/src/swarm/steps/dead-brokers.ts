@@ -28,7 +28,7 @@ export function watchDecommissions(
     const { brokers, decommissioning, storedTopics } = cluster.image;
     const partitions = [...storedTopics.values()].flatMap((topic) => topic.partitions);
     if (partitions.every(({ leader }) => leader !== NO_BROKER)) ledMs = world.nowMs;
-    // The brokers may be too few if another step has raised a replication factor meanwhile.
+    // Whether some partition has so many replicas that no broker can be removed.
     const lacksBrokers = partitions.some(
       (each) => targetOf(each).length >= new Set([...brokers.keys(), cluster.spare]).size,
     );
@@ -68,8 +68,8 @@ async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promis
       );
     }),
   );
-  // Revive the broker if an unclean election would lose records, or if it cannot be enabled because
-  // the topic is soft-deleted. A workload may still restore that topic.
+  // Restart the dead broker if an unclean election would lose records. Also do so if a topic that
+  // waits for it is soft-deleted, because its settings cannot be changed to allow such an election.
   if (!losesNothing || waiting.some(({ deletion }) => deletion !== undefined)) {
     world.count('dead broker: repaired');
     return cluster.revive(dead);

@@ -1,4 +1,4 @@
-/** Recognises the moments that faults wait for, by log lines, disk operations and requests to the store. */
+/** Detects the events that trigger faults, such as elections, in log lines, disk I/O and object store requests. */
 import { watchAppends } from '../../checkers/log-recorder.ts';
 import type { SimulatedCluster } from '../../cluster/simulated-cluster.ts';
 import type { DiskOperation } from '../../world/simulated-disk-port.ts';

@@ -1,4 +1,4 @@
-/** Cuts, delays and broken connections. */
+/** The network faults of randomized runs: blocked links, delays and broken connections. */
 import { memberPath } from '@relevo/node/security/member-routes';
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
 import type { LinkProfile } from '../../world/simulated-connection.ts';

@@ -75,7 +75,7 @@ export function addBroker(context: StepContext): Promise<void> {
   return awaitService(context, cluster.spare);
 }
 
-/** Stops and unregisters the spare broker. If the controller refuses because it has replicas, it is restarted. */
+/** Stops and unregisters the extra broker. If that is refused, as when it has replicas, the broker is restarted. */
 async function removeBroker(context: StepContext): Promise<'skipped' | void> {
   const { cluster, client, wait } = context;
   const { spare, absent } = cluster;

@@ -48,7 +48,7 @@ export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', 
   ),
 };
 
-/** The followers of the topic `lossy` are down while its leader goes on. Then they come back, and the leader is down. */
+/** Provokes an unclean election: kills the followers until they leave the ISR, restarts them, and kills the leader. */
 async function uncleanElection(context: StepContext): Promise<'skipped' | void> {
   const { world, cluster, prng } = context;
   const state = (): PartitionImage | undefined => cluster.partitions(LOSSY_TOPIC)[0];

@@ -95,7 +95,7 @@ async function outlastCut({ world, cluster, cuts }: Swarm): Promise<void> {
   if (cuts.endPermanent === undefined) return;
   const { damage, monitor } = cluster;
   let since = { term: 0, ms: world.nowMs };
-  // Wait for a stable leader, unless a voter is damaged: then there may be no working majority.
+  // Skip the wait if a voter's disk is damaged: together with the cut, that may leave no majority.
   await cluster.until(() => {
     const { term, leader } = monitor.quorum.latest;
     const { voters } = monitor.quorum;

@@ -5,12 +5,12 @@ import { awaitService, mayFail, roll } from './operations.ts';
 import { exclusive } from './step-context.ts';
 import type { Action, StepContext } from './step-context.ts';
 
-/** With fewer voters, one damaged disk would end the quorum. */
+/** The fewest voters that a run keeps, so that the quorum survives one damaged disk. */
 const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
-/** How long the run waits for a new voter. Retries then go on in the background, as a network cut may block it. */
+/** How long the run waits for `addVoter`, which a network cut may block. Retries then go on in the background. */
 const ADD_WITHIN_MS = 60_000;
-/** Harmless errors of `addVoter`: the node votes already, or an older cluster takes its voters from its settings. */
+/** Errors of `addVoter` to ignore: the node is already a voter, or the cluster is too old to need this call. */
 const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
@@ -20,7 +20,7 @@ export const VOTER_ACTIONS: Readonly<Record<VoterChange, Action>> = {
   removeVoter: exclusive('members', 'cluster', removeVoter),
 };
 
-/** Adds a voter through a rolling restart in random order, so that it may be elected before all nodes know it. */
+/** Adds a voter to the settings, and restarts the nodes in random order. It may be elected before all know of it. */
 async function addVoter(context: StepContext): Promise<'skipped' | void> {
   const { cluster, plan, prng } = context;
   const ids = Array.from({ length: plan.nodes }, (_, id) => id);

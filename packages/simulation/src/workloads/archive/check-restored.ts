@@ -1,4 +1,4 @@
-/** Compares what clients read from restored topics with what their restore point must contain (B2). */
+/** Checks that restored topics have the records that were committed when the backup was taken (invariant B2). */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { ModelPartition, ModelPoint } from '../../checkers/archive-checker.ts';
@@ -100,7 +100,7 @@ export async function checkTransactions(
   const restored = (at: ModelPartition): PlainRecord[] =>
     visibleRecords(logOf(cluster, at)).filter(({ offset }) => offset < at.endOffset);
 
-  // A value begins with the name of its transaction: `t7.2`.
+  // Returns the transaction that wrote a value: `t7` for the value `t7.2`.
   const nameOf = (value: string | null): string | undefined => value?.split('.')[0];
   const written = partitionsOf(INPUT, COMPACTED);
   const values = new Set(written.flatMap(restored).map(({ value }) => value));

@@ -1,4 +1,4 @@
-/** Reads tiered partitions at random offsets and times, and compares the answers with what was committed (B1). */
+/** Reads tiered partitions at random offsets and timestamps, and compares the results with the committed records. */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { LiveTopic } from '@relevo/controller/image';

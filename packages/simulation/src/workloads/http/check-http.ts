@@ -37,7 +37,7 @@ export function* checkTakes(takes: readonly Take[], log: readonly Placed[]): Gen
       others?.push(take);
     }
   }
-  /** For each partition, the HTTP responses that delivered the record before the one being checked. */
+  /** For each partition, the HTTP reads that returned the previous record of its log. */
   const previous = new Map<number, readonly Take[]>();
   for (const record of log) {
     const its = holders.get(show(record)) ?? [];
@@ -59,7 +59,7 @@ export function unprocessed(takes: readonly Take[], log: readonly Placed[]): str
   return log.map(show).filter((record) => !done.has(record));
 }
 
-/** Checks two leased reads that got the same record. `first` was answered before `second`. */
+/** Checks that two HTTP reads of the same record did not both commit it, or both hold its lease at once. */
 function* checkRivals(first: Take, second: Take, record: Placed): Generator<string> {
   const both = `the takes ${first.id} and ${second.id} of ${show(record)}`;
   if (first.commitConfirmedMs < second.askedMs) yield `H2: a commit came between ${both}`;

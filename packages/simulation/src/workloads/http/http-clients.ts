@@ -1,4 +1,4 @@
-/** Clients without an SDK. Each request goes to any broker, and some are sent twice at once. */
+/** Simulated clients of the HTTP API. Each request goes to a random broker, and some are sent twice at once. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Taken } from '@relevo/node/peers/calls/stateless';

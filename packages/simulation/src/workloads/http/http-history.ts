@@ -21,7 +21,7 @@ export interface Take {
   readonly askedMs: number;
   readonly answeredMs: number;
   readonly leaseMs: number;
-  /** The leader epoch of the group's coordinator. Undefined: it changed during the request. */
+  /** The leader epoch of the group's coordinator, or undefined if it changed during the request. */
   readonly coordinatorEpoch: number | undefined;
   /** When the first attempt to commit these records was sent. */
   commitSentMs: number;

@@ -1,7 +1,7 @@
 /**
- * Replaces the broker's HTTP server, which needs Node's sockets. It calls the same services, with
- * one connection for each request. So a request or its answer can be lost, and a client that gives
- * up aborts the request's signal.
+ * A stand-in for the broker's HTTP server, which needs real sockets. It passes requests from the
+ * simulated network to the same services. Each request has its own connection, so a request or its
+ * response can be lost, and a client that disconnects aborts its request.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -64,7 +64,7 @@ export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): Componen
   return { name: 'the simulated HTTP door', routes: () => [served] };
 }
 
-/** Asks any broker. During the faults, some clients give up while their request is still running. */
+/** Sends a simulated HTTP request to a random broker. During the faults, it sometimes disconnects early. */
 export async function request<Of extends Name>(
   { ports, prng, stage }: Actor,
   name: Of,

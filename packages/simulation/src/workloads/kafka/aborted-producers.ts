@@ -1,4 +1,4 @@
-/** Filters one response as Kafka's consumers do. It does not use the product's filter, so that it can find its bugs. */
+/** Hides the aborted batches of a fetch response. It is independent of the SDK's filter, so the two share no bugs. */
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 

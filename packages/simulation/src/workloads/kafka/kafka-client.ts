@@ -35,7 +35,7 @@ export interface KafkaClientOptions {
   readonly clientId: string;
   /** The real client that this one claims to be in ApiVersions, and whose rules its producer follows. */
   readonly software?: Software;
-  /** This is `client.rack`. Default: none. */
+  /** The rack that the client names in its fetches (`client.rack`). Default: none. */
   readonly rack?: string;
   /** Logs in with PLAIN. Default: no login. */
   readonly account?: Account | undefined;
@@ -66,7 +66,7 @@ export class KafkaClient {
   readonly #versions = new Map<number, number>();
   readonly #addresses = new Map<number, string>();
   readonly #links = new Map<string, Promise<KafkaLink>>();
-  /** The addresses to which the last attempt to connect has failed, unless metadata has named them since. */
+  /** The addresses to avoid because connecting to them failed. One is tried again once new metadata lists it. */
   readonly #unreachable = new Set<string>();
   readonly #topics = new Map<string, KnownTopic>();
   #refresh: Promise<void> | undefined;

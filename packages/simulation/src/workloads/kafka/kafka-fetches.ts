@@ -23,7 +23,7 @@ const NO_SESSION = -1;
 const SESSION_ERRORS: readonly number[] = [70, 71, 106];
 const OUT_OF_RANGE = 1;
 
-/** The broker has sent bytes that no producer has sent. */
+/** Thrown when a fetched batch has a wrong CRC. */
 export class DamagedBatch extends Error {
   override readonly name = 'DamagedBatch';
 }

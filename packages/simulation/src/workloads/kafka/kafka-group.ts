@@ -179,7 +179,7 @@ export class KafkaGroup {
     return new Map(found.map((each) => [each.partitionIndex, each.committedOffset]));
   }
 
-  /** Returns the partitions whose offsets are committed now. */
+  /** Commits an offset for each partition, and returns the partitions for which that succeeded. */
   async commit(offsets: ReadonlyMap<number, number>): Promise<readonly number[]> {
     const { topic: name } = this.#options;
     const partitions = [...offsets].map(([partitionIndex, committedOffset]) =>

@@ -1,4 +1,4 @@
-/** Reads a topic from the start over the Kafka protocol, and follows it. Everything goes into a history. */
+/** Consumes a topic from the start over the Kafka protocol, and reports each record to the checker's `History`. */
 import type { History } from '../../checkers/history.ts';
 import { idOf } from '../workload.ts';
 import type { KafkaClient } from './kafka-client.ts';

@@ -1,4 +1,4 @@
-/** The requests of a transactional producer of the Kafka protocol, and who gets each of them. */
+/** Sends a transactional producer's Kafka requests to the right coordinator or partition leader, with retries. */
 import { defined } from '@relevo/base/assert';
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -60,7 +60,7 @@ export interface Answer<Response = unknown> {
   /** Undefined: the request has succeeded. */
   readonly error: ErrorCode | undefined;
   readonly response: Response;
-  /** An earlier attempt may have been carried out, or may still be. */
+  /** True if the request was retried. An earlier attempt may then have taken effect, or may still do so. */
   readonly wasRepeated: boolean;
 }
 

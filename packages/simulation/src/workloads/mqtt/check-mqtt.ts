@@ -1,4 +1,4 @@
-/** Compares what the devices sent and got with the log. */
+/** Checks the messages that MQTT devices sent and received against the records in the topics. */
 import { covers, parseSubscription } from '@relevo/domain/mqtt-names';
 import { splitOrigin } from './mqtt-history.ts';
 import type { Message, MqttHistory, Sent, Session, Subscription, Will } from './mqtt-history.ts';
@@ -91,9 +91,9 @@ function* checkDeliveries(
     }
     if (qos !== 1 && countOf(payloadsOf(received, name), payload) > copies)
       yield `D2: ${device} gets ${payload} with QoS ${qos} more than once`;
-    // Whether this subscription entitles the device to the message. One published before
-    // subscribing is allowed only if it is retained, was published twice, or the subscription is
-    // shared.
+    // Whether this subscription allows the device to get the message. A message from before the
+    // subscription is allowed only if it is retained or was published twice, or if the subscription
+    // is shared.
     const explains = (its: Subscription): boolean =>
       matches(its, name) &&
       qos === Math.min(its.qos, message.qos) &&
@@ -115,7 +115,8 @@ function* checkOrder(
       if (late !== undefined) yield `D3: ${device} gets ${late} after a later message`;
       continue;
     }
-    // Devices that read retained topics never resume a session, so they must get no duplicates.
+    // Retained values must arrive in log order, and be no older than the last one before
+    // subscribing.
     const askedMs = subscriptions[0]?.askedMs ?? 0;
     const known = sent.findLast(
       (each) => each.name === name && each.payload !== '' && each.acknowledgedMs < askedMs,

@@ -29,14 +29,14 @@ export interface Session {
   readonly device: string;
   /** The session's subscriptions. Their topic filters do not overlap. */
   readonly subscriptions: Subscription[];
-  /** What the application got: without the repeats that QoS 2 lets a client recognise. */
+  /** The messages that the device received, without the QoS 2 retransmissions that it discards. */
   readonly received: Message[];
   isOver: boolean;
 }
 
 export interface Origin {
   readonly device: string;
-  /** Counts the device's accepted connections. */
+  /** The serial number of the connection among those of this device that a broker has accepted. */
   readonly connection: number;
 }
 

@@ -13,7 +13,7 @@ export type Role = (actor: Actor<MqttStage>, rest: () => void) => Promise<void>;
 
 const UNANSWERED_MAX = 5;
 const STEP_MS = 100;
-/** After this many messages the devices slow down, because long runs would cost much and find little. */
+/** After this many messages the devices publish less often, to keep long runs cheap to simulate. */
 const BUSY_MESSAGES = 150;
 
 export const sensor: Role = async (actor, rest) => {
@@ -115,7 +115,7 @@ async function roam(
   }
 }
 
-/** Stays connected until the process is killed. */
+/** Keeps a device connected until its process is killed. Calls `rest` whenever all its requests are answered. */
 async function stay(device: MqttDevice, rest: () => void, onConnect?: () => void): Promise<never> {
   for (;;) {
     if (!device.isConnected) await device.connect({ hasWill: false }).then(onConnect);

@@ -53,8 +53,8 @@ function* checkDecisions(
 
 /**
  * Checks that a job's attempt number rises by one per delivery, unless the worker gave the job back
- * unprocessed. A new leader may repeat the last number, unless that attempt's release was
- * confirmed.
+ * unprocessed. A new leader may repeat a number, unless the old leader had confirmed that the
+ * attempt failed.
  */
 function* checkAttempt(
   delivery: Delivery,

@@ -1,4 +1,4 @@
-/** Rebuilds the job locks from the leaders' answers, and checks that they are exclusive (S2) and within limits. */
+/** Checks from the leaders' responses that no job is locked twice at once (invariant S2), and not too many are. */
 import { describe, partitionOf } from './queue-history.ts';
 import type { Delivery, Evidence } from './queue-history.ts';
 

@@ -1,4 +1,4 @@
-/** What workers were told, and how each job has ended: accepted once, or in the dead-letter topic once. */
+/** Checks the responses that queue workers got, and that each job was accepted or dead-lettered exactly once. */
 import { describe, effectsOf, isFinal } from './queue-history.ts';
 import type { Acknowledgement, DeadLetter, Evidence, JobEvent } from './queue-history.ts';
 

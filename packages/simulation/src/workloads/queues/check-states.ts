@@ -1,4 +1,4 @@
-/** Checks the share coordinator's log: offsets and epochs never fall, and confirmed changes are stored (S3, S4). */
+/** Checks that in the share coordinator's log, offsets and epochs never fall, and no confirmed change is missing. */
 import { describe, effectsOf, offsetOf, partitionOf } from './queue-history.ts';
 import type { Evidence, JobEvent, StoredState } from './queue-history.ts';
 
@@ -51,7 +51,7 @@ function* checkEvent(
   }
 }
 
-/** The first committed job of each partition that the stored start offset has not passed. */
+/** Describes each partition's first unfinished job: a committed one at or after the share group's start offset. */
 export function unfinishedJobs({ jobs, states }: Evidence): string[] {
   const starts = new Map(states.map(({ partition, startOffset }) => [partition, startOffset]));
   const found: string[] = [];

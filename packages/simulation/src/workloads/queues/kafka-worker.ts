@@ -1,6 +1,6 @@
 /**
- * A share consumer of the Kafka protocol, with one share session per leader. It does not track its locks, so late and
- * repeated acknowledgements reach the broker.
+ * A share consumer that uses the Kafka protocol, with one share session per leader. It ignores the
+ * expiry of its locks, to test how brokers handle late and repeated acknowledgements.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import {
@@ -112,7 +112,7 @@ interface Unsent {
 
 interface Answer {
   readonly errorCode: number;
-  /** The errors of the acknowledgements. */
+  /** For each partition, the error code of the acknowledgements that the request carried. */
   readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
   readonly fetched: readonly PartitionData[];
 }

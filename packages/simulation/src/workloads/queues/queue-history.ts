@@ -50,7 +50,7 @@ export interface Delivery {
   readonly leaderEpoch: number;
 }
 
-/** The event that a partition leader was told to release all jobs that one worker has locked. */
+/** A worker has left a partition, so the leader releases all jobs that the worker had locked there. */
 interface Departure extends Pick<Delivery, 'holder' | 'atMs' | 'leaderEpoch'> {
   readonly action: 'leave';
   readonly partition: string;

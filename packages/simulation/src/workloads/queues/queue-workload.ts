@@ -102,8 +102,8 @@ export class QueueWorkload {
 
   async start(): Promise<void> {
     await this.#asOperator('founder', (client) => this.#createQueue(client));
-    // The coordinator periodically tells the leaders which jobs retention may delete. Wait, so that
-    // the next such report, and so a deletion, falls among the first faults.
+    // Retention deletes finished jobs only after the coordinator's periodic report to the leaders.
+    // Wait for most of that period, so that the deletion happens during the first faults.
     if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
     this.#boot('producer', (actor) =>
       produceJobs(actor).finally(() => (this.#isProducing = false)),

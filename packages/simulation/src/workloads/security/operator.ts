@@ -35,7 +35,7 @@ export class Operator {
     this.#admin = (await logIn(ports, sasl, (channel) => this.#keepCopies(channel))).admin.security;
   }
 
-  /** Lets the user do everything: by rules of its own, or by those of the role. */
+  /** Gives the user a password and all permissions, either directly or through a role. */
   async grantAll(user: string, prng: Prng): Promise<void> {
     const has = (fact: Fact): boolean => this.#model.facts.has(fact);
     if (!has(`${user} password ${this.passwords.get(user)}`)) await this.#setPassword(user);

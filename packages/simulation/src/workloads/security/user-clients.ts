@@ -1,4 +1,4 @@
-/** The clients of one user whose access gets revoked. They stay connected until a broker ends that, and then retry. */
+/** The clients of a user whose access gets revoked. They keep their connections open, and retry when refused. */
 import { ApiError } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
@@ -38,7 +38,7 @@ export interface User extends Actor {
   readonly onServed: (way: Way, stamp: number) => void;
 }
 
-/** Runs until its process is killed. */
+/** Keeps producing, consuming and logging in as the user, until the simulated process is killed. */
 export async function runClients(user: User): Promise<void> {
   await Promise.all([
     forever(user, () => useSdk(user)),

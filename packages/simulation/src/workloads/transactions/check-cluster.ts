@@ -26,7 +26,7 @@ export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator
   }
 }
 
-/** Compares each undamaged replica with the batches that were written. `count` collects coverage of compaction. */
+/** Compares each undamaged replica with the written batches. Calls `count` if compaction has removed some. */
 export function* checkReplicas(
   cluster: CheckedCluster,
   logs: Logs,

@@ -4,7 +4,7 @@ import { committedRecords, latestByKey, recordsOf, spansOf } from '../../checker
 import type { LoggedBatch, LoggedRecord, Logs, Span } from '../../checkers/logged.ts';
 import type { Attempt, Read, TransactionHistory } from './transaction-history.ts';
 
-/** Where a record is. */
+/** A record in a log, with the batches and the marker of its transaction. */
 interface Place extends LoggedRecord {
   readonly span: Span;
 }

@@ -7,7 +7,7 @@ type LoggedState = CoordinatorState & Times;
 
 /** The valid next states while no transaction is open. One record can both open a transaction and abort it. */
 const IDLE = ['Empty', 'Ongoing', 'PrepareAbort', 'CompleteAbort', 'Dead'];
-/** The states that may follow each state. */
+/** For each transaction state, the states that may follow it in the coordinator's log. */
 const NEXT: Readonly<Record<string, readonly string[]>> = {
   Dead: ['Empty'],
   Empty: IDLE,

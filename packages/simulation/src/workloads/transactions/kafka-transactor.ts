@@ -1,9 +1,10 @@
 /**
- * A transactional producer of the Kafka protocol. It also sends late copies of its requests on other connections, as a
- * network does that delivers a request after the client has repeated it.
+ * A transactional producer that uses the Kafka protocol. It also sends late duplicates of its
+ * requests on other connections, to simulate a delayed request that arrives after its retry.
  *
- * With version 2, copies arrive during later transactions. Version 1 cannot tell those from new requests (KIP-890). So
- * this client then waits for its copies before the next transaction, and gets a new epoch after any repeated request.
+ * With `transaction.version` 2, duplicates may arrive during later transactions. With version 1,
+ * brokers cannot tell those from new requests (KIP-890). So the producer then waits for its
+ * duplicates before the next transaction, and gets a new epoch after any retry.
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
@@ -65,13 +66,14 @@ export class KafkaTransactor implements Transactor {
     await this.prepare();
     if (this.isFenced) return 'aborted';
     const commits = await work((at, records) => this.#track(this.#write(at, records)));
-    // An AddPartitionsToTxn after the abort would begin another transaction.
+    // Wait for all AddPartitionsToTxn calls: one that arrived after EndTxn would open a new
+    // transaction.
     await Promise.all(this.#added.values());
     if (!commits && this.#version === 1) await pause(this.#actor, this.#actor.prng.between(0, 5));
     return this.#end(commits);
   }
 
-  /** Gets a new epoch if necessary. That also ends what is left of the last transaction. */
+  /** Prepares the next transaction. If needed, it gets a new producer epoch, which aborts any open transaction. */
   async prepare(): Promise<void> {
     const underWay = this.#underWay.splice(0);
     if (this.#version === 1) await Promise.all(underWay);
@@ -106,8 +108,8 @@ export class KafkaTransactor implements Transactor {
       const added = this.#added.get(name) ?? this.#calls.addPartition(claim, at);
       this.#added.set(name, added);
       if (!this.#succeeds('AddPartitionsToTxn', await added)) return undefined;
-      // Wait for all AddPartitionsToTxn calls, as an abort does, so that the two race with each
-      // other.
+      // An abort waits for these same calls, so waiting here makes the Produce race with its
+      // EndTxn.
       await Promise.all(this.#added.values());
     }
     const batch = this.#encode(name, records);

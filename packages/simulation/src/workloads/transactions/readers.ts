@@ -71,7 +71,7 @@ export class PartitionReader {
     this.#position = { offset: options.offset, epoch: -1 };
   }
 
-  /** Returns nothing if the leader does not answer. */
+  /** Fetches the next committed records. The list is empty if there are none, or the broker does not answer. */
   async poll(): Promise<readonly KafkaRecord[]> {
     const { topic, partition } = this.#at;
     const node = this.#fetches.sourceOf(partition);

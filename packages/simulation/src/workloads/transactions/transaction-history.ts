@@ -16,7 +16,7 @@ export interface Attempt {
   /** Identifies the producer instance. Transactions with the same one ran one after the other. */
   readonly producer: object;
   readonly writes: Written[];
-  /** Values that readers had seen when this transaction asked to commit. */
+  /** The last few values that each consumer had received when this transaction asked to commit. */
   reads: readonly string[];
   /** When the client asked to commit, or undefined if it never did. */
   commitAskedMs?: number | undefined;

@@ -41,7 +41,7 @@ export class Writer {
     this.#current = open();
   }
 
-  /** Resolves when the faults are over and one more transaction is committed. */
+  /** Runs random transactions until the faults are over, and then until one more has committed. */
   static async run(actor: Actor, kind: ClientKind): Promise<void> {
     if (kind !== 'sdk') return new Writer(actor, () => new KafkaTransactor(actor, kind)).#loop();
     const client = await connectSdk(actor);
@@ -57,7 +57,8 @@ export class Writer {
       if (mustCommit && style === 'commit' && outcome !== 'committed' && stage.phase === 'calm') {
         throw new Error(`needless-abort: a transaction of ${name} has failed without any fault`);
       }
-      // Half of the transactions begin while the markers of the last one are under way.
+      // Half of the time, begin the next transaction at once, while the last one's markers are
+      // being written.
       const thinkMs = prng.chance(0.5) ? 0 : prng.exponential(THINK_MS);
       mustCommit = outcome === 'committed' && thinkMs < EXPIRATION_MS / 2;
       if (thinkMs > 0) await pause(this.#actor, Math.min(thinkMs, 1.5 * EXPIRATION_MS));
