@@ -17,6 +17,7 @@ export const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boo
   ['queue-peers', () => import('./queue-peers.ts')],
   ['streams', () => import('./streams.ts')],
   ['delays', () => import('./delays.ts')],
+  ['record-ids', () => import('./record-ids.ts')],
   ['streams-state', () => import('./streams-state.ts')],
   ['streams-merge', () => import('./streams-merge.ts')],
   ['archive', () => import('./archive.ts')],

@@ -160,6 +160,7 @@ const FULL: readonly Job[] = [
   simulate('new-addresses', [80, 0.8], '--profile addresses --minutes 1 --from $FRESH_SEED'),
   simulate('planned-restarts', [50, 0.8], '--scenario planned-restarts --minutes 0.5 --from $FRESH_SEED'),
   simulate('degraded-brokers', [50, 0.8], '--scenario degraded-brokers --minutes 0.5 --from $FRESH_SEED'),
+  simulate('record-ids', [40, 0.8], '--scenario record-ids --minutes 0.5 --from $FRESH_SEED'),
   simulate('lost-quorum', [70, 0.8], '--scenario lost-quorum --minutes 1 --from $FRESH_SEED'),
   simulate('fresh-seeds', [285, 0.8], '--all --minutes 4 --from $FRESH_SEED'),
   simulate('determinism', [250, 'spare'], '--compare "$USUAL_NODE"', { needs: ['node-24'] }),
@@ -273,7 +274,7 @@ const FULL: readonly Job[] = [
   kubernetes('upgrade', 300, 'upgrade', ['history', 'lower-level-image']),
 
   benchmarks('log', [185, 0.9], 'throughput scale compaction recovery sdk archive testing chart', ['java']),
-  benchmarks('features', [180, 0.9], 'groups delays schemas http mqtt queue-peers connectors', ['java', 'micromamba', 'postgresql']),
+  benchmarks('features', [180, 0.9], 'groups delays record-ids schemas http mqtt queue-peers connectors', ['java', 'micromamba', 'postgresql']),
   benchmarks('streams', [75, 0.8], 'streams streams-state streams-merge', ['java']),
   benchmarks('failover', [60, 1.5], 'failover'),
   benchmarks('wide', [35, 0.8], 'wide', ['python']),

@@ -22,6 +22,7 @@ const PROGRAMS = {
   'after.mts': 'from-kafkajs.md',
   'main.ts': 'from-nestjs.md',
   'worker.mts': 'from-bullmq.md',
+  'add-once.mts': 'from-bullmq.md',
   'add.mts': 'from-bullmq.md',
 };
 const WAIT = { timeout: DEADLINE_MS };
@@ -122,6 +123,12 @@ test('keys keep the partitions that KafkaJS gives them', async () => {
   expect(receipts.map(({ partition }) => partition)).toEqual(
     records.map((message) => Partitioners.DefaultPartitioner()({ partitionMetadata, message })),
   );
+});
+
+test('a job with an id is added once', async () => {
+  const adding = start('add-once.mjs');
+  await adding.ended;
+  expect(adding.lines).toEqual(['true true']);
 });
 
 test('NestJS handles an event, and replies to a request', async () => {

@@ -211,6 +211,7 @@ test('the same requests read and change data when they are allowed', () =>
       'Produce',
       'Produce.Stream',
       'Produce.Send',
+      'Produce.SendOnce',
       'OffsetCommit',
       'Admin.CreateTopic',
       'Schemas.RegisterSchema',

@@ -23,6 +23,7 @@ import { recordMirror } from './mirrors.ts';
 import { recordMoves } from './moves.ts';
 import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
 import { recordOwners } from './owners.ts';
+import { recordIds } from './record-ids.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
@@ -89,6 +90,7 @@ try {
     partition,
     offset,
   }));
+  records.push(await recordIds(relevo));
   await recordDelivery(relevo);
   await recordUndo(relevo);
   await recordSchemas(relevo);

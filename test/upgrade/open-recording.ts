@@ -12,6 +12,7 @@ import { MIRROR, readMirror } from './mirrors.ts';
 import { MOVES, finishMoves } from './moves.ts';
 import { MQTT, readMqtt } from './mqtt.ts';
 import { OWNERS } from './owners.ts';
+import { LONG_IDS, checkIds } from './record-ids.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
@@ -34,6 +35,7 @@ export const MAIN_RECORDINGS = [
 ];
 /** The recorded records and offsets are older than the default retention. */
 const KEEP_FOREVER = {
+  ...LONG_IDS,
   // The audit log has a retention of its own.
   'log.retention.check.interval.ms': 2 ** 31 - 1,
   'log.retention.ms': -1,
@@ -82,6 +84,7 @@ export async function openRecording(name: string): Promise<void> {
     const { length } = earlier.records;
     const found = await readAll(relevo, withRecords, length);
     expect(inOrder(found)).toEqual(inOrder(earlier.records));
+    await checkIds(relevo, earlier.records);
     if (earlier.committed !== undefined) {
       const { partitions } = await relevo.admin.describeGroup('readers');
       const committed = partitions.map(({ topic, partition, offset }) => ({

@@ -543,7 +543,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     'NOT_FOUND',
     'something that the request names does not exist',
   ),
-  DUPLICATE_RESOURCE: facts(92, false, 'ALREADY_EXISTS', 'a request names a user twice'),
+  DUPLICATE_RESOURCE: facts(
+    92,
+    false,
+    'ALREADY_EXISTS',
+    'a request names a user twice, or a record id was used for other content',
+  ),
   UNACCEPTABLE_CREDENTIAL: facts(
     93,
     false,

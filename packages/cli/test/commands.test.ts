@@ -133,6 +133,15 @@ describe('topics', () => {
     await ok(['topic', 'delete', 'invoices']);
   });
 
+  test('produce --id writes only the lines that an earlier run has not written', async () => {
+    await ok(['topic', 'create', 'once']);
+    const argv = ['produce', 'once', '--id', 'import', '--deliver-at', '1m'];
+    expect(await json(argv, 'a\nb\n')).toMatchObject({ records: 2, repeats: 0 });
+    expect(await ok(argv, 'a\nb\nc\n')).toMatch(/^1 record written.*; 2 repeats left out/);
+    expect((await relevo(argv, 'a\nx\n')).stderr).toContain('id "import#2" was used');
+    await ok(['topic', 'delete', 'once']);
+  });
+
   test('a partition that does not exist is an error with the number of partitions', async () => {
     await ok(['topic', 'create', 'single', '-p', '1']);
     const { stderr } = await relevo(['consume', 'single', '-p', '9']);

@@ -54,7 +54,7 @@ const JOB: Hints = {
   backoff: 'pass "retry": { initialMs } to run() of relevo.queue()',
   priority: 'use a topic per priority, and pass "prioritized" to relevo.queue()',
   repeat: 'jobs do not repeat; send each one with "deliverAt"',
-  ...forAll(['jobId', 'deduplication'], 'jobs are not deduplicated; the receipt identifies a job'),
+  ...forAll(['jobId', 'deduplication'], 'set "id" of the record'),
 };
 const SENDING: Hints = {
   ...JOB,

@@ -139,7 +139,7 @@ export function clientServices(
   const wiring = { config, node, nodeId: brokerId(config['node.id']), env };
   const built = buildServices(wiring);
   const { schemas, records, groups, inspection } = built;
-  const { relay } = built.relay;
+  const { relay, keyedSends } = built.relay;
   const { transactions } = built.transactions.services;
   const { queues, workers, workerDeps } = built.queues;
   const { groupConsumers } = groups;
@@ -163,7 +163,14 @@ export function clientServices(
   return [
     records.component,
     relay,
-    recordsOverGrpc({ ...env, ...records.services, topics, relay }),
+    recordsOverGrpc({
+      ...env,
+      ...records.services,
+      topics,
+      relay,
+      keyedSends,
+      access: node.access,
+    }),
     schemas.component,
     schemasOverGrpc(schemas.registry),
     ...(extra ?? []),

@@ -251,3 +251,34 @@
         if (this.history?.truncateTo(end) === true) this.#limits?.discardFile();
   caughtBy: { scenario: producer-budget, seed: 1 }
   says: 'I4: a repeat'
+
+- name: record-ids-of-a-key-race
+  why: A broker writes a record with an id without waiting for the earlier one with its key.
+  edits:
+    - file: services/src/relay/record-ids.ts
+      right: |-
+        turns.set(orderKey, turn);
+      wrong: ''
+  caughtBy: { scenario: record-ids, seed: 1 }
+  says: reordered
+
+- name: record-without-id-overtakes
+  why: The SDK batches a record without an id while an earlier one with its key and an id is unsettled.
+  edits:
+    - file: client/src/producer/id-writer.ts
+      right: |-
+        if (id === '' && key !== undefined && keyHashes.has(murmur2(key))) break;
+      wrong: ''
+  caughtBy: { scenario: record-ids, seed: 1 }
+  says: reordered
+
+- name: record-id-repeat-has-own-details
+  why: A repeat of a record id uses its own partition and timestamp, and not those of the first send.
+  edits:
+    - file: services/src/relay/keyed-sends.ts
+      right: |-
+        if (!isOwn) batches = batchesOf(topic, records, plan);
+      wrong: |-
+        if (!isOwn) batches = batchesOf(topic, records, { ...plan, details });
+  caughtBy: { scenario: record-ids, seed: 1 }
+  says: H1

@@ -27,6 +27,7 @@ import { plannedRestartsRun } from './scenarios/planned-restarts.ts';
 import { producerBudgetRun } from './scenarios/producer-budget.ts';
 import { queuesRun } from './scenarios/queues.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
+import { recordIdsRun } from './scenarios/record-ids.ts';
 import { REPLACEMENTS, replacedLeadersRun } from './scenarios/replaced-leaders.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
@@ -73,6 +74,7 @@ export type ScenarioName =
   | 'producer-budget'
   | 'queues'
   | 'quiet-damage'
+  | 'record-ids'
   | 'replaced-leaders'
   | 'slow-groups'
   | 'stale-reads'
@@ -112,6 +114,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'producer-budget': producerBudgetRun,
   queues: queuesRun,
   'quiet-damage': quietDamageRun,
+  'record-ids': recordIdsRun,
   'replaced-leaders': replacedLeadersRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,

@@ -18,6 +18,8 @@ export interface Application {
   expected(model: Model): unknown;
   /** Does what the error of `run` tells an operator to do. Throws if it is another error. */
   followAdvice?(site: Site, message: string): unknown;
+  /** Whether a cluster has not known something that the application had told another. */
+  hasForgotten?(): boolean;
 }
 
 export const idOf = ({ value }): number => JSON.parse(String(value)).id;

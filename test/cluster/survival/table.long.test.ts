@@ -10,6 +10,7 @@ import { group } from './applications/group.ts';
 import { mqttSession } from './applications/mqtt-session.ts';
 import { pipeline } from './applications/pipeline.ts';
 import { queue } from './applications/queue.ts';
+import { recordIds } from './applications/record-ids.ts';
 import { sink } from './applications/sink.ts';
 import { source } from './applications/source.ts';
 import { stream } from './applications/stream.ts';
@@ -26,7 +27,7 @@ const COLUMNS = [
   ['rolling upgrade', rollingUpgrade],
 ] as const;
 
-const [ON, STOPS] = ['goes on', 'stops'];
+const [ON, STOPS, FORGETS] = ['goes on', 'stops', 'forgets'];
 const ROWS = [
   ['group', group, [ON, ON, ON, ON, ON, ON]],
   ['transactional pipeline', pipeline, [ON, ON, ON, ON, ON, ON]],
@@ -36,6 +37,7 @@ const ROWS = [
   ['PostgreSQL source', source, [ON, STOPS, ON, STOPS, ON, ON]],
   ['MQTT session', mqttSession, [ON, ON, ON, ON, ON, ON]],
   ['typed topic', typedTopic, [ON, ON, ON, ON, ON, ON]],
+  ['producer with ids', recordIds, [FORGETS, FORGETS, FORGETS, ON, ON, ON]],
 ] as const;
 
 test('the manual shows these outcomes', () => {
@@ -64,9 +66,10 @@ for (const [column, [title, event]] of COLUMNS.entries()) {
 
     for (const [row, [name, , outcomes]] of ROWS.entries())
       test(`the ${name} ${outcomes[column]}, and its output is right`, () => {
-        const { failure, stops } = cells[row];
+        const { application, failure, stops } = cells[row];
         if (failure !== undefined) throw failure;
         expect(stops).toHaveLength(outcomes[column] === STOPS ? 1 : 0);
+        expect(application.hasForgotten?.() ?? false).toBe(outcomes[column] === FORGETS);
       });
   });
 }

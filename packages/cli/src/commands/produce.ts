@@ -54,6 +54,7 @@ interface ProduceOptions extends EncodeOptions {
   readonly acks: Acks;
   readonly linger?: number;
   readonly deliverAt?: string;
+  readonly id?: string;
   readonly receipts?: boolean;
 }
 
@@ -104,6 +105,10 @@ export function produceCommand(host: Host): Command {
         'how long a batch waits for more records (default: until earlier ones are acknowledged, at most 15; 5 with --acks none)',
         quantityBetween(0, 60_000, 'ms'),
       )
+      .option(
+        '--id <id>',
+        'write nothing twice if the command is repeated within an hour; line 1 gets this id, line 2 ID#2, and so on',
+      )
       .option('--receipts', 'print a token for each acknowledged record, for "verify receipt"')
       .action(action(host, produce)),
   );
@@ -152,7 +157,7 @@ async function produce(
     file: pathOption(given.file ?? '-', context.host.env),
   };
   const parse = recordParser(topic, options, encoders);
-  const recordOf = delayed(context.out, parse, options.deliverAt);
+  const recordOf = delayed(context.out, withIds(parse, options.id), options.deliverAt);
   const receipts = options.receipts === true ? new ReceiptPrinter(context.out) : undefined;
   if (receipts && options.acks === 'none')
     throw usageError('--receipts needs --acks all or leader');
@@ -235,6 +240,16 @@ async function produce(
 
 type InputRecord = Parameters<Producer['enqueue']>[0];
 type RecordParser = (line: Uint8Array, lineNumber: number) => InputRecord | undefined;
+
+/** Wraps a record parser, so that each record gets an id made from --id and its line number. */
+function withIds(parse: RecordParser, id: string | undefined): RecordParser {
+  if (id === undefined) return parse;
+  if (id === '') throw usageError('--id must not be empty');
+  return (line, lineNumber) => {
+    const record = parse(line, lineNumber);
+    return record && { ...record, id: lineNumber === 1 ? id : `${id}#${lineNumber}` };
+  };
+}
 
 /** Wraps a record parser, so that each record gets the delivery time given with --deliver-at. */
 function delayed(out: Output, parse: RecordParser, when: string | undefined): RecordParser {
@@ -431,15 +446,16 @@ function readFailure(
 
 function report(
   context: CommandContext,
-  { topic, receipts }: ProduceOptions & { readonly topic: string },
+  { topic, receipts, id }: ProduceOptions & { readonly topic: string },
   tally: Tally,
   elapsedMs: number,
 ): ExitCode {
-  const { records, failures, error } = tally;
+  const { records, repeats, failures, error } = tally;
   const rate = records / (elapsedMs / 1000);
   const result = {
     topic,
     records,
+    ...(id !== undefined && { repeats }),
     failed: failures,
     elapsedMs: Math.round(elapsedMs),
     recordsPerS: rate,
@@ -447,7 +463,8 @@ function report(
   };
   const summary =
     `${plural(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
-    `${count(rate)} records/s`;
+    `${count(rate)} records/s` +
+    (repeats === 0 ? '' : `; ${plural(repeats, 'repeat')} left out`);
   // With --receipts, the summary goes to stderr, so that stdout has only receipts.
   if (receipts === true) context.out.note(context.out.json ? JSON.stringify(result) : summary);
   else context.out.result(result, () => summary);
@@ -468,6 +485,8 @@ function report(
 class Tally {
   /** The number of acknowledged records. */
   records = 0;
+  /** The number of records that an earlier send with the same id has written. `records` leaves them out. */
+  repeats = 0;
   failures = 0;
   error: Error | undefined;
   /** The total size of the input lines that were read so far. */
@@ -486,6 +505,10 @@ class Tally {
       this.#onFailure();
       return;
     }
+    if (delivery.isRepeat === true) {
+      this.repeats++;
+      return;
+    }
     const { partition, recordCount, baseOffset } = delivery;
     this.records += recordCount;
     const known = this.#partitions.get(partition);
@@ -493,6 +516,7 @@ class Tally {
     if (known === undefined) {
       this.#partitions.set(partition, { first: baseOffset, last, records: recordCount });
     } else {
+      known.first = Math.min(known.first, baseOffset);
       known.last = Math.max(known.last, last);
       known.records += recordCount;
     }

@@ -22,6 +22,7 @@ import type { Tracing } from '../tracing/tracing.ts';
 import { bounded, deferred, isDoneWithin } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import { BufferPool } from './buffer-pool.ts';
+import { IdWriter } from './id-writer.ts';
 import { IdentitySource } from './identity.ts';
 import { Linger } from './linger.ts';
 import { StickyPartition, checkForwarded, keyedPartition, namedPartition } from './partitioner.ts';
@@ -30,7 +31,7 @@ import type { TransactionalIdentity, WriterContext } from './partition-writer.ts
 import { checkedRecord, roughSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
-import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
+import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
 import type { Share } from './share.ts';
 import { StallReport } from './stall-report.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
@@ -85,6 +86,8 @@ export class Accumulator {
   readonly #channels = new Map<string, ProduceChannel>();
   /** Writers with unsettled batches. */
   readonly #active = new Set<PartitionWriter>();
+  /** The partitions that have unsettled records with ids. All their new records go to the `IdWriter`. */
+  readonly #idWriters = new Map<PartitionWriter, IdWriter>();
   readonly #stalls: StallReport;
   /** The partition writers that got records while the buffer was full. They send without lingering. */
   readonly #grown = new Set<PartitionWriter>();
@@ -115,7 +118,7 @@ export class Accumulator {
   }
 
   get isIdle(): boolean {
-    return this.#active.size === 0 && this.#waiting.bytes === 0;
+    return this.#active.size === 0 && this.#idWriters.size === 0 && this.#waiting.bytes === 0;
   }
 
   get mayBeFenced(): boolean {
@@ -132,6 +135,12 @@ export class Accumulator {
         forMs: nowMs - waitingSinceMs,
         message: `${name}: ${whyLate}`,
       })),
+      ...[...this.#idWriters].map(([{ topic, partition }, { waitingSinceMs, whyLate }]) => ({
+        topic,
+        partition,
+        forMs: nowMs - waitingSinceMs,
+        message: whyLate,
+      })),
       ...this.#waiting.firstOfTopics().map(({ record: { topic }, deadlineMs }) => ({
         topic,
         forMs: nowMs - (deadlineMs - this.#settings.deliveryTimeoutMs),
@@ -144,7 +153,9 @@ export class Accumulator {
     const waiting = this.#waiting
       .records()
       .map(({ record: { topic } }) => ({ topic, recordCount: 1, outcomeUnknown: false }));
-    return [...this.#active].flatMap((writer) => writer.unsent()).concat(waiting);
+    return this.#writers()
+      .flatMap((writer) => writer.unsent())
+      .concat(waiting);
   }
 
   /** Size of the unsettled records in the buffer, in bytes. */
@@ -219,6 +230,7 @@ export class Accumulator {
     share.close();
     if (isFlushed) return;
     this.#waiting.withdraw(share, closedProducer(false));
+    for (const writer of [...this.#idWriters.values()]) writer.failAll(closedProducer, share);
     for (const writer of [...this.#active]) writer.withdraw(share, closedProducer);
     this.#waiting.admit();
     this.#onWaitingMoved();
@@ -331,6 +343,14 @@ export class Accumulator {
     const partition = choosePartition(topic, record);
     if (record.isForwarded === true) checkForwarded(topic.view, key, partition, this.#ports.logger);
     const writer = topic.writers[partition] ?? this.#newWriter(topic, partition);
+    if (record.id !== undefined || (this.#idWriters.size > 0 && this.#idWriters.has(writer))) {
+      checkedRecord(record, undefined, this.#settings.maxRecordBytes);
+      const deadlineMs = this.#ports.clock.monotonicMs() + this.#settings.deliveryTimeoutMs;
+      (this.#idWriters.get(writer) ?? this.#newIdWriter(writer)).add(record, handle, deadlineMs);
+      topic.sticky.sealed(partition, roughSize(record));
+      this.#expireAt(deadlineMs);
+      return;
+    }
     this.#bufferedBytes += writer.append(key, value, headers, timestamp, handle);
     if (this.#waiting.isShortOfMemory) this.#grown.add(writer);
   }
@@ -341,6 +361,22 @@ export class Accumulator {
     while (topic.writers.length <= partition) topic.writers.push(undefined);
     topic.writers[partition] = writer;
     return writer;
+  }
+
+  #newIdWriter(writer: PartitionWriter): IdWriter {
+    const idWriter = new IdWriter(writer, {
+      ...this.#context,
+      connections: this.#deps.connections,
+      onBuffered: (bytes) => (this.#bufferedBytes += bytes),
+      onEmpty: () => this.#idWriters.delete(writer),
+    });
+    this.#idWriters.set(writer, idWriter);
+    return idWriter;
+  }
+
+  /** The writers that have unsettled records. */
+  #writers(): (PartitionWriter | IdWriter)[] {
+    return [...this.#active, ...this.#idWriters.values()];
   }
 
   #placeWaiting(waiting: WaitingRecord): void {
@@ -415,7 +451,7 @@ export class Accumulator {
       this.#expiryTimer = undefined;
       const nowMs = this.#ports.clock.monotonicMs();
       let earliest = this.#waiting.expire(nowMs, (waiting) => this.#notSentError(waiting));
-      for (const writer of [...this.#active]) earliest = Math.min(earliest, writer.expire(nowMs));
+      for (const writer of this.#writers()) earliest = Math.min(earliest, writer.expire(nowMs));
       this.#expireAt(earliest);
     });
   }
@@ -449,7 +485,10 @@ export class Accumulator {
       const settled = (): void => {
         if (--left === 0) all.resolve();
       };
-      for (const batch of share?.batches() ?? [...this.#active].flatMap((each) => each.batches())) {
+      const batches =
+        share?.batches() ??
+        this.#writers().flatMap<Pick<ProducerBatch, 'onSettled'>>((each) => each.batches());
+      for (const batch of batches) {
         left++;
         batch.onSettled(settled);
       }
@@ -494,6 +533,7 @@ export class Accumulator {
     for (const writer of writers) {
       if (writer === undefined) continue;
       this.#stalls.forget(writer);
+      this.#idWriters.get(writer)?.failAll(error);
       writer.close(error);
     }
   }

@@ -526,8 +526,12 @@ export class PartitionWriter implements ChannelUser {
 
   #timedOut({ attempts, isInDoubt }: PendingBatch): RelevoError {
     const { deliveryTimeoutMs } = this.#context.settings;
+    const advice =
+      this.#context.transactionalId === undefined
+        ? ' (records that have an "id" can be sent again without a duplicate)'
+        : '';
     const outcome = isInDoubt
-      ? `${attempts} ${attempts === 1 ? 'attempt was' : 'attempts were'} not acknowledged, so the records may be in the log`
+      ? `${attempts} ${attempts === 1 ? 'attempt was' : 'attempts were'} not acknowledged, so the records may be in the log${advice}`
       : 'the records were not written and will not be';
     const cause = this.#lastError;
     const message =

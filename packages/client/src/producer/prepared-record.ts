@@ -2,6 +2,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
+import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
@@ -36,6 +37,7 @@ export interface PreparedRecord extends PartitionChoice, Keyed {
   readonly value: FieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
+  readonly id?: string | undefined;
   /** The topic's `defineTopic` definition, if any. It is needed to fill in the record's schema ids later. */
   readonly definition?: Topic | undefined;
   readonly trace?: TracedSubmit | undefined;
@@ -118,6 +120,15 @@ export class RecordPreparer<Key, Value> {
 
   /** Validates and serializes a record. Throws INVALID_ARGUMENT or SERIALIZATION_FAILED. */
   prepare(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
+    const record = this.prepareWithId(input, read);
+    if (record.id === undefined) return record;
+    const message =
+      'a record in a transaction cannot have an "id", because an abort could not free the id again; leave it out, or use producer.send';
+    throw new RelevoError('INVALID_ARGUMENT', message);
+  }
+
+  /** Like `prepare`, but allows the field `id`, for records outside of transactions. */
+  prepareWithId(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
     const record = isDefined(input) ? this.#defined(input, read) : this.#named(input);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
@@ -154,6 +165,7 @@ export class RecordPreparer<Key, Value> {
       value: value === undefined || value === null ? null : field(this.#value, value, 'value'),
       headers: deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp),
       timestamp,
+      id: input.id === undefined ? undefined : idOf(input),
       partition,
       choose: partition === undefined ? this.#chooser(input) : undefined,
       isForwarded: partition !== undefined && 'offset' in input,
@@ -231,6 +243,7 @@ const FIELDS: NamesOf<ProducerRecord<never, never>> = {
   partition: true,
   timestamp: true,
   deliverAt: true,
+  id: true,
 };
 
 /**
@@ -246,6 +259,7 @@ function isField(name: string): boolean {
     case 'partition':
     case 'timestamp':
     case 'deliverAt':
+    case 'id':
     case 'offset':
     case 'leaderEpoch':
       return true;
@@ -272,6 +286,20 @@ function checkFields<Key, Value>(input: ProducerRecord<Key, Value>): void {
   if (typeof topic !== 'string' || topic === '')
     throw invalid('topic', 'a non-empty string', topic);
   if (partition !== undefined) wholeWithin('partition', partition, 0, PARTITION_MAX);
+}
+
+function idOf(input: { readonly id?: unknown }): string | undefined {
+  // A class may have a getter `id` for its own purposes. Earlier releases ignore it, and so does this.
+  if (!Object.prototype.propertyIsEnumerable.call(input, 'id')) return undefined;
+  const { id } = input;
+  const text = typeof id === 'bigint' || Number.isSafeInteger(id) ? String(id) : id;
+  if (typeof text !== 'string' || text === '' || text.length > RECORD_ID_LENGTH_MAX)
+    throw invalid(
+      'id',
+      `a string of 1 to ${RECORD_ID_LENGTH_MAX} characters, or a whole number below 2^53`,
+      id,
+    );
+  return checkedText(text, 'id');
 }
 
 function field<Data>(serializer: Serializer<Data, unknown>, data: Data, what: string): FieldInput {

@@ -33,6 +33,12 @@ export interface ProducerRecord<Key, Value> {
    * It is sent as the header `relevo-deliver-at`. Default: at once.
    */
   readonly deliverAt?: Date | number;
+  /**
+   * If this user has sent the id to the topic within the last hour (a broker setting), nothing is written, and the send gets the
+   * first receipt. Another key, value or headers fail with DUPLICATE_RESOURCE. Use 1 to 255 characters or a whole
+   * number. Not in transactions. Default: none.
+   */
+  readonly id?: string | number | bigint;
 }
 
 /** Where a record was written. */
@@ -52,6 +58,8 @@ export interface Receipt {
    * the offset is known.
    */
   readonly token?: string;
+  /** Only for a record with an `id`: whether another send has written it, so that this one wrote nothing. */
+  readonly isRepeat?: boolean;
 }
 
 /** The outcome of a batch of enqueued records. */
@@ -66,6 +74,8 @@ export type Delivery =
       readonly syncedOn: readonly number[];
       /** With the option `receiptTokens`, one token per record, for `admin.verifyReceipts`. */
       readonly tokens?: readonly string[];
+      /** Only for a record with an `id`, which is reported alone: whether another send has written it. */
+      readonly isRepeat?: boolean;
       readonly error: undefined;
     }
   | {

@@ -69,7 +69,8 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   /**
    * Resolves when the record is written as `acks` requires. Otherwise rejects with a RelevoError; its
    * `outcomeUnknown` says whether the record may still be in the log. Records for one partition are written in
-   * the order of the calls, whether or not they are awaited.
+   * the order of the calls, whether or not they are awaited. A record with an `id` keeps its order only among those
+   * with the same key, and can be sent again after any error.
    *
    * An array of records resolves to their receipts, in the same order. If one of them is invalid, too large or for a
    * partition that does not exist, or if the partitioner fails, none is sent. If some are not acknowledged, because their
@@ -197,7 +198,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   #prepare(input: AnyRecord<Key, Value>): PreparedRecord {
     if (this.#isClosing) throw closedError('the producer');
     this.#transactions.checkOutside();
-    return this.#preparer.prepare(input);
+    return this.#preparer.prepareWithId(input);
   }
 
   #send(record: PreparedRecord, signal: AbortSignal | undefined): Promise<Receipt> {

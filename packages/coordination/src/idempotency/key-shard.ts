@@ -54,7 +54,7 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     const { key, expected, value } = call.request;
     if (expected === undefined && this.#bytes >= this.#options.bytesMax) {
       const message =
-        'there is no room for more idempotency keys: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';
+        'there is no room for more idempotency keys and record ids: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';
       return {
         ...NOTHING,
         replies: [{ to, outcome: { refusal: { code: 'THROTTLED', message } } }],

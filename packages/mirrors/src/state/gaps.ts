@@ -10,7 +10,7 @@ import { readQueues, sessionGaps } from './inexact-state.ts';
 const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
 /** HTTP idempotency keys are stored hashed with the topic id. Topic ids differ here, so copies would not match. */
 const KEYS_STAY =
-  'HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here';
+  'record ids and HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here';
 
 /** Warns of state that is not mirrored: HTTP idempotency keys, and MQTT state that the mirror may not read. */
 export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [

@@ -37,12 +37,12 @@ export const httpRows = {
   },
   'http.idempotency.retention.ms': {
     schema: milliseconds(1000).default(3_600_000),
-    text: 'How long an `Idempotency-Key` is remembered; at most `producer.id.expiration.ms`.',
+    text: 'How long a record id or an `Idempotency-Key` is remembered; at most `producer.id.expiration.ms`.',
   },
   'http.idempotency.max.bytes': {
     schema: integer(KIB, GIB).default(256 * MIB),
     text:
-      'The memory for keys in each of the three partitions of `__relevo_idempotency`. Above it, ' +
+      'The memory for record ids and keys in each of the three partitions of `__relevo_idempotency`. Above it, ' +
       'new keys are refused.',
   },
 } satisfies SettingRows;

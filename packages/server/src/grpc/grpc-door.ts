@@ -2,7 +2,7 @@
 import type { Component } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { RecordIdsDeps } from '@relevo/services/relay/record-ids';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { adminRoutes } from './admin-door.ts';
 import type { AdminDoorDeps } from './admin-door.ts';
@@ -48,13 +48,11 @@ export function metadataOverGrpc(
 }
 
 /** Creates a broker's gRPC services for producing and fetching, both as encoded batches and as single records. */
-export function recordsOverGrpc(
-  deps: ProduceDoorDeps & FetchDoorDeps & { readonly relay: Relay },
-): Component {
+export function recordsOverGrpc(deps: ProduceDoorDeps & FetchDoorDeps & RecordIdsDeps): Component {
   const produce = new ProduceDoor(deps);
   const fetch = new FetchDoor(deps);
   return {
     name: 'records over gRPC',
-    routes: () => [...produce.routes(), ...fetch.routes(), ...plainRoutes(deps.relay)],
+    routes: () => [...produce.routes(), ...fetch.routes(), ...plainRoutes(deps)],
   };
 }

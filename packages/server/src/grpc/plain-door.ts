@@ -1,12 +1,14 @@
-/** `Produce.Send` and `Fetch.Consume`: plain records, for clients that cannot encode batches. */
-import { ApiError } from '@relevo/base/errors';
+/** `Produce.Send`, `Produce.SendOnce` and `Fetch.Consume`: plain records, for clients that cannot encode batches. */
+import { ApiError, ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
 import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
-import { ProduceService } from '@relevo/rpc/gen/client/produce';
+import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
+import { sendOnce } from '@relevo/services/relay/record-ids';
+import type { RecordIdsDeps } from '@relevo/services/relay/record-ids';
 import { ReadError } from '@relevo/services/relay/records';
 import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
@@ -19,12 +21,19 @@ const STATUSES = {
   tooLarge: 'RESOURCE_EXHAUSTED',
 } as const;
 
-export const plainRoutes = (relay: Relay): Route[] => [
+export const plainRoutes = (deps: RecordIdsDeps): Route[] => [
   route(ProduceService.send, async (request, context) => ({
-    receipts: await relay.send(grpcCaller(context), request),
+    receipts: await deps.relay.send(grpcCaller(context), request),
+  })),
+  route(ProduceService.sendOnce, async (request, context) => ({
+    outcomes: (await sendOnce(deps, grpcCaller(context), request)).map((one) =>
+      sendOnceOutcome(
+        one instanceof ApiError ? { error: ERRORS[one.code].number, message: one.message } : one,
+      ),
+    ),
   })),
   route(FetchService.consume, (request, stream, context) =>
-    openConsume(relay, grpcCaller(context), request, stream),
+    openConsume(deps.relay, grpcCaller(context), request, stream),
   ),
 ];
 

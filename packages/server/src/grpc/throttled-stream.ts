@@ -18,6 +18,7 @@ type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
 export const BYTE_QUOTAS: ReadonlyMap<string, ByteQuota> = new Map([
   [ProduceService.stream.path, 'producer_byte_rate'],
   [ProduceService.send.path, 'producer_byte_rate'],
+  [ProduceService.sendOnce.path, 'producer_byte_rate'],
   [FetchService.stream.path, 'consumer_byte_rate'],
   [FetchService.consume.path, 'consumer_byte_rate'],
   [GroupAdminService.consume.path, 'consumer_byte_rate'],

@@ -19,7 +19,10 @@ import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { timelineOf } from '@relevo/controller/topic-image';
+import { checkAllowed } from '@relevo/controller/topic-state';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import type { Timeline } from '@relevo/domain/timeline';
 import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import { tokensOf } from '@relevo/record/receipt-token';
@@ -50,7 +53,10 @@ const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
 /** The ids of the schemas that the keys and the values of a request are encoded with. */
 export type SchemaIds = { [Part in 'key' | 'value']?: number | undefined };
 
-export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'receiptTokens'> {
+export interface KeyedSend extends Pick<
+  SendRequest,
+  'topic' | 'records' | 'receiptTokens' | 'timeoutMs'
+> {
   readonly key: string;
   /**
    * The raw bytes of the request that the records were made from. A retry with the same idempotency
@@ -64,6 +70,23 @@ export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'rece
    * `schemaIds` names the schemas that the first attempt used.
    */
   readonly encode?: ((schemaIds?: SchemaIds) => Promise<Encoded>) | undefined;
+  /** Fields to add to the records. A retry uses those of the first attempt, even if it sends others. */
+  readonly details?: RecordDetails;
+  /** A number that tells this send and its retries from other sends with the same idempotency key. */
+  readonly sendId?: number;
+}
+
+interface RecordDetails extends Pick<PlainRecord, 'partition' | 'timestampMs'> {
+  readonly headers: readonly (readonly [name: string, value: string])[];
+}
+
+/** A request whose plan is stored under its idempotency key. */
+interface Claim {
+  /**
+   * Writes what is missing, calls `onWritten` if it did, and stores the offsets. `isRepeat` is
+   * false for only one `sendId`.
+   */
+  carryOut(onWritten?: () => void): Promise<{ receipts: Receipt[]; isRepeat: boolean }>;
 }
 
 export interface Encoded extends Pick<SendRequest, 'records'> {
@@ -87,6 +110,11 @@ interface Plan extends Layout, NewProducer {
    * handles a retry.
    */
   readonly trace?: Trace['headers'];
+  readonly details?: RecordDetails | undefined;
+  /** The send that is known to have written the records, or else the one that stored this plan. */
+  readonly sendId?: number | undefined;
+  /** The id of the topic's timeline on which the offsets in `written` hold. Older brokers store none. */
+  readonly timeline?: string;
   /** The leader's answer for each batch. It is set once all batches are written. */
   readonly written?: readonly (readonly [
     baseOffset: number,
@@ -94,6 +122,11 @@ interface Plan extends Layout, NewProducer {
     logAppendTimeMs: number,
     syncedOn: readonly number[],
   ])[];
+}
+
+interface Attempt extends Required<Pick<Plan, 'timeline' | 'sendId'>> {
+  readonly timeoutMs: number;
+  readonly onWritten: (() => void) | undefined;
 }
 
 interface Batch extends Portion {
@@ -110,8 +143,11 @@ export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'crypt
 
 export class KeyedSends {
   readonly #deps: KeyedSendsDeps;
-  /** A pool of producer ids from finished requests. Each has had its epoch bumped, so a new request can use it. */
-  readonly #idle: NewProducer[] = [];
+  /**
+   * Producer ids that are free for the next request, each with an unused epoch. They are kept by
+   * the request's partition, if it has only one, so that not every log has to remember every id.
+   */
+  readonly #idle = new Map<number | undefined, NewProducer[]>();
 
   constructor(deps: KeyedSendsDeps) {
     this.#deps = deps;
@@ -122,9 +158,21 @@ export class KeyedSends {
    * error. Each user has its own keys in each topic.
    */
   async send(caller: Caller, request: KeyedSend): Promise<readonly Receipt[]> {
+    return (await (await this.claim(caller, request)).carryOut()).receipts;
+  }
+
+  /** The first half of `send`: stores the request's plan, or finds that of an earlier attempt. */
+  async claim(caller: Caller, request: KeyedSend): Promise<Claim> {
+    const { details, sendId } = request;
     const { access, image, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic, request.records);
+    // A mirrored topic gets a new timeline when it is promoted, so read the timeline only of a
+    // topic that this broker knows to be writable.
+    const timeline = await withRetries(this.#deps, async () => {
+      checkAllowed(image(), topic.id, 'write', 'write to it');
+      return timelineOf(image().topicsById.get(topic.id) ?? topic);
+    });
     const user = userOf(caller.principal);
     // The user epoch changes when a user is deleted. Including it keeps a new user with the same
     // name from having writes dropped as duplicates of the old user's idempotency keys.
@@ -142,28 +190,38 @@ export class KeyedSends {
     // passed validation and may be partly written, so it must be completed.
     if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
     const own =
-      this.#idle.pop() ??
+      this.#idle.get(details?.partition)?.pop() ??
       (await withRetries(this.#deps, () => producerIds.take({ isLasting: true })));
     const wanted = withTrace(
       topic,
       { ...request, records },
-      { digest, schemaIds, ...own, ...relay.producer.layoutOf(topic) },
+      { digest, schemaIds, details, sendId, ...own, ...relay.producer.layoutOf(topic) },
     );
     // Build the batches before anything is stored, so that invalid records do not use up the
     // idempotency key.
     let batches = batchesOf(topic, records, wanted);
     let plan = await this.#swap(key, wanted);
+    if (plan.digest === digest && isCutOff(topic, timeline, records, plan))
+      plan = await this.#swap(key, wanted, plan);
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
-    if (!isOwn) this.#recycle(own);
+    if (!isOwn) this.#recycle(wanted);
     checkDigest(plan, digest);
     // Another request with the same idempotency key was stored first, and used other schemas. Start
     // again with the schemas of that request.
     if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
-      return this.send(caller, request);
+      return this.claim(caller, request);
     if (!isOwn) batches = batchesOf(topic, records, plan);
-    if (plan.written === undefined) plan = await this.#carryOut(key, plan, topic, batches);
-    if (isOwn) this.#recycle(own);
-    return this.#receipts(topic, batches, plan, request);
+    const timeoutMs = Math.min(request.timeoutMs || Infinity, SEND_TIMEOUT_DEFAULT_MS);
+    return {
+      carryOut: async (onWritten) => {
+        const attempt = { timeline: timeline.id, sendId, timeoutMs, onWritten };
+        if (plan.written === undefined)
+          plan = await this.#carryOut(key, plan, topic, batches, attempt);
+        if (isOwn) this.#recycle(wanted);
+        const receipts = this.#receipts(topic, batches, plan, request);
+        return { receipts, isRepeat: plan.sendId !== sendId };
+      },
+    };
   }
 
   async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
@@ -182,17 +240,20 @@ export class KeyedSends {
     plan: Plan,
     topic: LiveTopic,
     batches: readonly Batch[],
+    { timeline, sendId, timeoutMs, onWritten }: Attempt,
   ): Promise<Plan> {
     const { relay, clock } = this.#deps;
-    const call = { acks: -1, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
+    const call = { acks: -1, endMs: clock.monotonicMs() + timeoutMs };
     try {
       const answers = await Promise.all(
         batches.map((batch) => relay.producer.writeNumbered(topic, call, batch, batch.numbers)),
       );
+      onWritten?.();
+      const isNew = answers.some((one) => one.repeatedTimestampMs === undefined);
       const written = answers.map(
         (one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const,
       );
-      return await this.#swap(key, { ...plan, written }, plan);
+      return await this.#swap(key, { ...plan, ...(isNew && { sendId }), timeline, written }, plan);
     } catch (error) {
       // A concurrent attempt with the same idempotency key may have succeeded. Its producer id is
       // then reused with a higher epoch, which makes this write fail. In that case, return the
@@ -239,8 +300,10 @@ export class KeyedSends {
     ) as Plan;
   }
 
-  #recycle({ id, epoch }: NewProducer): void {
-    if (epoch < PRODUCER_EPOCH_MAX) this.#idle.push({ id, epoch: epoch + 1 });
+  #recycle({ id, epoch, details }: Plan): void {
+    const idle = this.#idle.get(details?.partition) ?? [];
+    this.#idle.set(details?.partition, idle);
+    if (epoch < PRODUCER_EPOCH_MAX) idle.push({ id, epoch: epoch + 1 });
   }
 
   #digest(bytes: Uint8Array): string {
@@ -254,6 +317,33 @@ function checkDigest(plan: Plan, digest: string): void {
     'INVALID_REQUEST',
     'this idempotency key was used for other records: repeat that request unchanged, or use a new key',
   );
+}
+
+/**
+ * Whether a failover or restore has removed the plan's records from the topic, so that they must be
+ * written again. Throws if only some are gone: neither a new write nor the old receipts would be right.
+ */
+function isCutOff(
+  topic: LiveTopic,
+  timeline: Timeline,
+  records: readonly PlainRecord[],
+  plan: Plan,
+): boolean {
+  if (plan.timeline === undefined || plan.timeline === timeline.id) return false;
+  const ends = timeline.ancestors.find(({ id }) => id === plan.timeline)?.ends ?? [];
+  const areGone = batchesOf(topic, records, plan).map(
+    ({ partition }, at) => (plan.written?.[at]?.[0] ?? 0) >= (ends[partition] ?? 0),
+  );
+  if (new Set(areGone).size === 1) return areGone.includes(true);
+  const message =
+    'a failover or restore has removed some of the records with this idempotency key: send the missing ones with a new key';
+  throw new KeyReused('INVALID_REQUEST', message);
+}
+
+function withDetails(record: PlainRecord, { details }: Plan): PlainRecord {
+  if (details === undefined) return record;
+  const added = details.headers.map(([key, value]) => ({ key, value: utf8Encode(value) }));
+  return { ...record, ...details, headers: [...(record.headers ?? []), ...added] };
 }
 
 function withTrace(topic: LiveTopic, { records, trace }: KeyedSend, plan: Plan): Plan {
@@ -278,7 +368,11 @@ function withTrace(topic: LiveTopic, { records, trace }: KeyedSend, plan: Plan):
 function batchesOf({ name }: LiveTopic, records: readonly PlainRecord[], plan: Plan): Batch[] {
   const identity = { producerId: producerId(plan.id), producerEpoch: producerEpoch(plan.epoch) };
   const before = new Map<number, readonly [batches: number, records: number]>();
-  const plain = portionsOf(name, records, plan);
+  const plain = portionsOf(
+    name,
+    records.map((record) => withDetails(record, plan)),
+    plan,
+  );
   const portions = plan.trace ? tracedPortions(plain, records, plan.trace, plan.wallMs) : plain;
   return portions.map((portion) => {
     const { partition } = portion;

@@ -46,7 +46,7 @@ export function portionsOf(
   );
 }
 
-function partitionOf(
+export function partitionOf(
   topic: string,
   { partition, key }: PlainRecord,
   { partitions, unkeyed }: Layout,

@@ -922,6 +922,342 @@ function readSendResponse(decoder: Decoder, end: number): SendResponse {
 }
 
 /**
+ * A PlainRecord with an id. A repeat must have the same key, value and headers. The first send decides the timestamp,
+ * the partition, and the headers relevo-deliver-at, traceparent and tracestate.
+ */
+export interface RecordWithId {
+  readonly key: Uint8Array | undefined;
+  readonly value: Uint8Array | undefined;
+  readonly headers: readonly RecordHeader[];
+  readonly timestampMs: number | undefined;
+  readonly partition: number | undefined;
+  /** 1 to 255 characters. */
+  readonly id: string;
+  /**
+   * A random number below 2^53 that you keep when you retry this send, so that is_repeat does not count your own
+   * earlier attempts. 0: each call is another send.
+   */
+  readonly sendId: number;
+}
+
+/** Creates a RecordWithId. Missing fields get proto3's default. */
+export const recordWithId = (init: Partial<RecordWithId> = {}): RecordWithId => ({
+  key: init.key,
+  value: init.value,
+  headers: init.headers ?? [],
+  timestampMs: init.timestampMs,
+  partition: init.partition,
+  id: init.id ?? '',
+  sendId: init.sendId ?? 0,
+});
+
+export const RecordWithIdCodec: MessageCodec<RecordWithId> = messageCodec(
+  sizeRecordWithId,
+  writeRecordWithId,
+  readRecordWithId,
+);
+
+function sizeRecordWithId(message: RecordWithId, encoder: Encoder): number {
+  let size = 0;
+  if (message.key !== undefined) size += 1 + bytesSize(message.key);
+  if (message.value !== undefined) size += 1 + bytesSize(message.value);
+  for (const item of message.headers)
+    size += 1 + encoder.close(encoder.open(), sizeRecordHeader(item, encoder));
+  if (message.timestampMs !== undefined) size += 1 + int64Size(message.timestampMs);
+  if (message.partition !== undefined) size += 1 + int32Size(message.partition);
+  if (message.id !== '') size += 1 + encoder.stringSize(message.id);
+  if (message.sendId !== 0) size += 1 + uint64Size(message.sendId);
+  return size;
+}
+
+function writeRecordWithId(message: RecordWithId, encoder: Encoder): void {
+  if (message.key !== undefined) {
+    encoder.byte(10);
+    encoder.bytes(message.key);
+  }
+  if (message.value !== undefined) {
+    encoder.byte(18);
+    encoder.bytes(message.value);
+  }
+  for (const item of message.headers) {
+    encoder.byte(26);
+    encoder.nested();
+    writeRecordHeader(item, encoder);
+  }
+  if (message.timestampMs !== undefined) {
+    encoder.byte(32);
+    encoder.int64(message.timestampMs);
+  }
+  if (message.partition !== undefined) {
+    encoder.byte(40);
+    encoder.int32(message.partition);
+  }
+  if (message.id !== '') {
+    encoder.byte(50);
+    encoder.string(message.id);
+  }
+  if (message.sendId !== 0) {
+    encoder.byte(56);
+    encoder.uint64(message.sendId);
+  }
+}
+
+function readRecordWithId(decoder: Decoder, end: number): RecordWithId {
+  let key: Uint8Array | undefined = undefined;
+  let value: Uint8Array | undefined = undefined;
+  const headers: RecordHeader[] = [];
+  let timestampMs: number | undefined = undefined;
+  let partition: number | undefined = undefined;
+  let id: string = '';
+  let sendId: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        key = decoder.bytes();
+        break;
+      case 18:
+        value = decoder.bytes();
+        break;
+      case 26:
+        headers.push(readRecordHeader(decoder, decoder.end()));
+        break;
+      case 32:
+        timestampMs = decoder.int64();
+        break;
+      case 40:
+        partition = decoder.int32();
+        break;
+      case 50:
+        id = decoder.string();
+        break;
+      case 56:
+        sendId = decoder.uint64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { key, value, headers, timestampMs, partition, id, sendId };
+}
+
+export interface SendOnceRequest {
+  readonly topic: string;
+  /** 1 to 500 records. */
+  readonly records: readonly RecordWithId[];
+  /**
+   * How long the broker keeps trying to write a record, in ms. Absent or 0: 30,000, which is also the maximum.
+   */
+  readonly timeoutMs: number | undefined;
+  /** Adds a token to each receipt. */
+  readonly receiptTokens: boolean;
+}
+
+/** Creates a SendOnceRequest. Missing fields get proto3's default. */
+export const sendOnceRequest = (init: Partial<SendOnceRequest> = {}): SendOnceRequest => ({
+  topic: init.topic ?? '',
+  records: init.records ?? [],
+  timeoutMs: init.timeoutMs,
+  receiptTokens: init.receiptTokens ?? false,
+});
+
+export const SendOnceRequestCodec: MessageCodec<SendOnceRequest> = messageCodec(
+  sizeSendOnceRequest,
+  writeSendOnceRequest,
+  readSendOnceRequest,
+);
+
+function sizeSendOnceRequest(message: SendOnceRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  for (const item of message.records)
+    size += 1 + encoder.close(encoder.open(), sizeRecordWithId(item, encoder));
+  if (message.timeoutMs !== undefined) size += 1 + uint32Size(message.timeoutMs);
+  if (message.receiptTokens) size += 1 + 1;
+  return size;
+}
+
+function writeSendOnceRequest(message: SendOnceRequest, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  for (const item of message.records) {
+    encoder.byte(18);
+    encoder.nested();
+    writeRecordWithId(item, encoder);
+  }
+  if (message.timeoutMs !== undefined) {
+    encoder.byte(24);
+    encoder.uint32(message.timeoutMs);
+  }
+  if (message.receiptTokens) {
+    encoder.byte(32);
+    encoder.bool(message.receiptTokens);
+  }
+}
+
+function readSendOnceRequest(decoder: Decoder, end: number): SendOnceRequest {
+  let topic: string = '';
+  const records: RecordWithId[] = [];
+  let timeoutMs: number | undefined = undefined;
+  let receiptTokens: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 18:
+        records.push(readRecordWithId(decoder, decoder.end()));
+        break;
+      case 24:
+        timeoutMs = decoder.uint32();
+        break;
+      case 32:
+        receiptTokens = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, records, timeoutMs, receiptTokens };
+}
+
+export interface SendOnceOutcome {
+  /** Absent if there is an error. */
+  readonly receipt: Receipt | undefined;
+  /** Another send has written the record. */
+  readonly isRepeat: boolean;
+  /**
+   * Never one that a retry would mend. DUPLICATE_RESOURCE: the id was used for another key, value or headers.
+   */
+  readonly error: number;
+  readonly message: string;
+}
+
+/** Creates a SendOnceOutcome. Missing fields get proto3's default. */
+export const sendOnceOutcome = (init: Partial<SendOnceOutcome> = {}): SendOnceOutcome => ({
+  receipt: init.receipt,
+  isRepeat: init.isRepeat ?? false,
+  error: init.error ?? 0,
+  message: init.message ?? '',
+});
+
+export const SendOnceOutcomeCodec: MessageCodec<SendOnceOutcome> = messageCodec(
+  sizeSendOnceOutcome,
+  writeSendOnceOutcome,
+  readSendOnceOutcome,
+);
+
+function sizeSendOnceOutcome(message: SendOnceOutcome, encoder: Encoder): number {
+  let size = 0;
+  if (message.receipt !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeReceipt(message.receipt, encoder));
+  if (message.isRepeat) size += 1 + 1;
+  if (message.error !== 0) size += 1 + int32Size(message.error);
+  if (message.message !== '') size += 1 + encoder.stringSize(message.message);
+  return size;
+}
+
+function writeSendOnceOutcome(message: SendOnceOutcome, encoder: Encoder): void {
+  if (message.receipt !== undefined) {
+    encoder.byte(10);
+    encoder.nested();
+    writeReceipt(message.receipt, encoder);
+  }
+  if (message.isRepeat) {
+    encoder.byte(16);
+    encoder.bool(message.isRepeat);
+  }
+  if (message.error !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.error);
+  }
+  if (message.message !== '') {
+    encoder.byte(34);
+    encoder.string(message.message);
+  }
+}
+
+function readSendOnceOutcome(decoder: Decoder, end: number): SendOnceOutcome {
+  let receipt: Receipt | undefined = undefined;
+  let isRepeat: boolean = false;
+  let error: number = 0;
+  let message: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        receipt = readReceipt(decoder, decoder.end());
+        break;
+      case 16:
+        isRepeat = decoder.bool();
+        break;
+      case 24:
+        error = decoder.int32();
+        break;
+      case 34:
+        message = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { receipt, isRepeat, error, message };
+}
+
+export interface SendOnceResponse {
+  /** In the same order as the records. */
+  readonly outcomes: readonly SendOnceOutcome[];
+}
+
+/** Creates a SendOnceResponse. Missing fields get proto3's default. */
+export const sendOnceResponse = (init: Partial<SendOnceResponse> = {}): SendOnceResponse => ({
+  outcomes: init.outcomes ?? [],
+});
+
+export const SendOnceResponseCodec: MessageCodec<SendOnceResponse> = messageCodec(
+  sizeSendOnceResponse,
+  writeSendOnceResponse,
+  readSendOnceResponse,
+);
+
+function sizeSendOnceResponse(message: SendOnceResponse, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.outcomes)
+    size += 1 + encoder.close(encoder.open(), sizeSendOnceOutcome(item, encoder));
+  return size;
+}
+
+function writeSendOnceResponse(message: SendOnceResponse, encoder: Encoder): void {
+  for (const item of message.outcomes) {
+    encoder.byte(10);
+    encoder.nested();
+    writeSendOnceOutcome(item, encoder);
+  }
+}
+
+function readSendOnceResponse(decoder: Decoder, end: number): SendOnceResponse {
+  const outcomes: SendOnceOutcome[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        outcomes.push(readSendOnceOutcome(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { outcomes };
+}
+
+/**
  * Each id is given out only once. A request with an existing id (other than -1) is rejected: with UNKNOWN_PRODUCER_ID
  * if no broker has given it out, otherwise with INVALID_PRODUCER_EPOCH. As in Kafka for producers without a
  * transactional id (KIP-360), the owner of an id increases its epoch itself.
@@ -1075,6 +1411,13 @@ export interface ProduceService {
    * means that too many records already wait for a leader; nothing was written.
    */
   readonly send: Method<SendRequest, SendResponse, 'unary'>;
+  /**
+   * Writes records that have ids, through any broker, with acks -1. A record whose id this user has sent to the topic
+   * within http.idempotency.retention.ms (default: one hour) is not written again, and gets the first receipt. So a
+   * call can be repeated after any failure. Records with the same key are written in order. The call also succeeds if
+   * some records are refused: check each outcome. It needs metadata.version 20.
+   */
+  readonly sendOnce: Method<SendOnceRequest, SendOnceResponse, 'unary'>;
   /** Returns a unique id for an idempotent producer, and its first epoch. Any broker answers. */
   readonly initProducerId: Method<InitProducerIdRequest, InitProducerIdResponse, 'unary'>;
 }
@@ -1092,6 +1435,13 @@ export const ProduceService: ProduceService = {
     audience: 'client',
     request: fromClients(SendRequestCodec),
     response: SendResponseCodec,
+  },
+  sendOnce: {
+    path: '/relevo.client.v1.Produce/SendOnce',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(SendOnceRequestCodec),
+    response: SendOnceResponseCodec,
   },
   initProducerId: {
     path: '/relevo.client.v1.Produce/InitProducerId',

@@ -1,0 +1,147 @@
+/**
+ * Writes records that have ids. Each record is a request of its own in `keyed-sends.ts`, with its
+ * id as the idempotency key, because a repeat may arrive alone or among other records.
+ *
+ * The ids of one call are claimed together, and its records are written together, so that they
+ * share fsyncs. Only records with the same key wait for each other: each has its own producer id,
+ * so the log's sequence numbers cannot keep them in order.
+ */
+import { defined } from '@relevo/base/assert';
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { ApiError, ERRORS } from '@relevo/base/errors';
+import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
+import { RECORD_ID_LENGTH_MAX, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
+import type { RecordHeader } from '@relevo/node/peers/calls/records';
+import type { Caller } from '../core/caller.ts';
+import { base64 } from '../security/passwords.ts';
+import { KeyReused } from './keyed-sends.ts';
+import type { KeyedSend, KeyedSends, KeyedSendsDeps } from './keyed-sends.ts';
+import { partitionOf } from './portions.ts';
+import type { PlainRecord, Receipt, SendRequest } from './records.ts';
+
+/** Headers that usually differ between two sends of one record, and so do not count as its content. */
+const VARYING_HEADERS = [DELIVER_AT_HEADER, 'traceparent', 'tracestate'];
+/** The longest header value that is stored with an id. It is the W3C's limit for `tracestate`. */
+const VARYING_BYTES_MAX = 512;
+const NO_BYTES = new Uint8Array();
+
+interface RecordWithId extends PlainRecord {
+  readonly id: string;
+  /** A number that is the same in all retries of one send, and in no other send. 0: none. */
+  readonly sendId: number;
+}
+
+interface SendOnce extends Pick<SendRequest, 'topic' | 'timeoutMs' | 'receiptTokens'> {
+  readonly records: readonly RecordWithId[];
+}
+
+type Outcome = { readonly receipt: Receipt; readonly isRepeat: boolean } | ApiError;
+
+export interface RecordIdsDeps extends Pick<
+  KeyedSendsDeps,
+  'access' | 'image' | 'relay' | 'random'
+> {
+  readonly keyedSends: KeyedSends;
+}
+
+/**
+ * Returns a receipt or a final error for each record. Rejects if a record has failed for a reason
+ * that may pass: the caller then repeats the whole call.
+ */
+export async function sendOnce(
+  { access, image, relay, random, keyedSends }: RecordIdsDeps,
+  caller: Caller,
+  { records, ...request }: SendOnce,
+): Promise<Outcome[]> {
+  access.check(caller, 'produce', 'topic', request.topic);
+  checkIds(records);
+  const topic = await relay.producer.topic(request.topic, records);
+  if (levelOf(image().features, METADATA_VERSION) < JOBS_LEVEL) {
+    const message = `record ids need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+    throw new ApiError('UNSUPPORTED_VERSION', message);
+  }
+  const layout = relay.producer.layoutOf(topic);
+  const sends = records.map((record) => ({
+    ...request,
+    ...keyedSendOf(record, partitionOf(topic.name, record, layout)),
+    sendId: record.sendId || Math.floor(random.float() * Number.MAX_SAFE_INTEGER),
+  }));
+  const claims = await Promise.allSettled(sends.map((send) => keyedSends.claim(caller, send)));
+  /** For each record key, a promise that resolves when its latest record is written or refused. */
+  const turns = new Map<string | number, Promise<unknown>>();
+  return Promise.all(
+    records.map(({ id, key }, at) => {
+      const claim = defined(claims[at], 'a claim for each record');
+      const orderKey = key === undefined ? at : base64(key);
+      const before = turns.get(orderKey) ?? Promise.resolve();
+      let onWritten = (): void => undefined;
+      const written = new Promise<void>((resolve) => (onWritten = resolve));
+      const write = async (): Promise<Outcome> => {
+        if (claim.status === 'rejected') throw claim.reason;
+        const { receipts, isRepeat } = await claim.value.carryOut(onWritten);
+        return { receipt: defined(receipts[0], 'a receipt'), isRepeat };
+      };
+      const outcome = before.then(() => write().catch((error: unknown) => finalError(id, error)));
+      const turn = Promise.race([written, outcome]);
+      turns.set(orderKey, turn);
+      return turn.then(() => outcome);
+    }),
+  );
+}
+
+function checkIds(records: readonly RecordWithId[]): void {
+  if (records.length === 0 || records.length > SEND_ONCE_RECORDS_MAX) {
+    const message = `${records.length} records in one call: send from 1 to ${SEND_ONCE_RECORDS_MAX}`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  const at = records.findIndex(({ id }) => id === '' || id.length > RECORD_ID_LENGTH_MAX);
+  if (at < 0) return;
+  const message = `record ${at} of the call needs an id of 1 to ${RECORD_ID_LENGTH_MAX} characters`;
+  throw new ApiError('INVALID_REQUEST', message);
+}
+
+/** Splits a record into its content, which a repeat must match, and the rest, which the first send decides. */
+function keyedSendOf(
+  { id, key, value, headers: all = [], timestampMs }: RecordWithId,
+  partition: number,
+): Omit<KeyedSend, 'topic'> {
+  const varying = VARYING_HEADERS.flatMap(
+    (name) => all.findLast((one) => one.key === name) ?? [],
+  ).filter(isStorable);
+  const headers = all.filter((header) => !varying.includes(header));
+  const fields = [key, value, ...headers.map((header) => header.value)];
+  // The names and lengths tell the headers apart, and an absent key or value from an empty one.
+  const shape = [headers.map((header) => header.key), fields.map((field) => field?.length)];
+  return {
+    // No HTTP header has a line break, so a record's id never equals an `Idempotency-Key`.
+    key: `id\n${id}`,
+    records: [{ key, value, headers }],
+    source: [utf8Encode(JSON.stringify(shape)), ...fields.map((field) => field ?? NO_BYTES)],
+    details: {
+      partition,
+      timestampMs,
+      headers: varying.map((header) => [header.key, utf8Decode(header.value ?? NO_BYTES)]),
+    },
+  };
+}
+
+const isStorable = ({ value }: RecordHeader): boolean =>
+  value !== undefined && value.length <= VARYING_BYTES_MAX && value.every((byte) => byte < 0x80);
+
+/** Returns the error to report for the record with this id. Throws it instead if a retry may help. */
+function finalError(id: string, error: unknown): ApiError {
+  if (!(error instanceof ApiError) || ERRORS[error.code].retriable) throw error;
+  // The producer id is a broker's own, so it is unknown only while some broker's metadata lags.
+  if (error.code === 'UNKNOWN_PRODUCER_ID') throw new ApiError('REQUEST_TIMED_OUT', error.message);
+  const name = `id ${JSON.stringify(id)}`;
+  if (error instanceof KeyReused) {
+    const message = `${name} was used for a record with another key, value or headers: send that record unchanged, or use a new id`;
+    return new ApiError('DUPLICATE_RESOURCE', message);
+  }
+  const why =
+    error.code === 'PRODUCER_FENCED'
+      ? 'the cluster was restored to a moment in the middle of its first send: look whether the topic has the record, and if not, use a new id'
+      : error.message;
+  return new ApiError(error.code, `${name}: ${why}`);
+}

@@ -1,0 +1,150 @@
+/**
+ * Several processes send the same records with ids, in arrays of different sizes, while they and
+ * the brokers are killed. All wall clocks differ, and so do the timestamps and `deliverAt` of the
+ * sends. A restarted process begins again with the first id. The model (invariant H1):
+ *
+ * - The topic has one record for each id, and every receipt is that record's.
+ * - At most one send of an id is told that it is no repeat, and exactly one if no sender was killed.
+ * - Each process's records with one key are in the order of its sends, with or without ids.
+ * - Another value for a used id is refused.
+ */
+import { RelevoError } from '@relevo/client';
+import type { Receipt } from '@relevo/client';
+import type { Scenario } from '../cluster/run.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { outage } from '../faults/outages.ts';
+import { scripted } from '../workloads/rig.ts';
+import type { Rig } from '../workloads/rig.ts';
+import { TOPIC, connectClient } from '../workloads/workload.ts';
+import type { Prng } from '../world/prng.ts';
+
+const IDS = 30;
+const SENDERS = ['sender-0', 'sender-1', 'sender-2'];
+
+/** An acknowledged record. Its value is also its id, if it has one. */
+interface Sent {
+  readonly key: string | null;
+  readonly value: string;
+  readonly receipt: Receipt;
+}
+
+export const recordIdsRun: Scenario = scripted(
+  'record-ids',
+  async ({ world, prng, start }) => {
+    const rig = await start();
+    const { cluster, client } = rig;
+    await client.admin.createTopic({ topic: TOPIC, partitions: 2 });
+    // The first id creates the coordinators' topic, which needs all brokers.
+    await client.producer().send({ topic: TOPIC, id: 'first', value: 'first' });
+    const lives: Sent[][] = [];
+    const running = new Map<string, Promise<void>>();
+    const boot = (name: string): void => {
+      const sent: Sent[] = [];
+      const done = sendAll(rig, name, prng.split(`life ${lives.push(sent)}`), sent);
+      running.set(
+        name,
+        done.catch((error: unknown) => world.fail(error)),
+      );
+    };
+    SENDERS.forEach(boot);
+    for (let round = prng.integer(1, 3); round > 0; round--) {
+      await world.sleep(prng.between(10, 200));
+      if (prng.chance(0.3)) {
+        const name = prng.pick(SENDERS);
+        await world.process(name).kill({ unsynced: 'keep' });
+        boot(name);
+      }
+      const kind = prng.pick(['kill', 'powerCut', 'pause'] as const);
+      await outage(cluster, prng.pick(cluster.ids), kind, prng.between(100, 2_500));
+    }
+    await world.within('every send succeeds', 2 * WITHIN_MS, Promise.all(running.values()));
+    const other = { topic: TOPIC, id: 'first', value: 'other' };
+    const refusal = await client
+      .producer()
+      .send(other)
+      .catch((error: unknown) => error);
+    if (!(refusal instanceof RelevoError && refusal.code === 'DUPLICATE_RESOURCE'))
+      throw new Error('another value for a used id was not refused (H1)');
+    world.tally.acknowledged = lives.flat().length;
+    checkReceipts(lives, await world.within('everything is read', WITHIN_MS, readPlaces(rig)));
+    lives.forEach(checkOrder);
+  },
+  { wallOffsetMaxMs: 600_000 },
+);
+
+async function sendAll(
+  { world, cluster }: Rig,
+  name: string,
+  prng: Prng,
+  sent: Sent[],
+): Promise<void> {
+  const client = await connectClient(world, name, cluster.addresses);
+  const producer = client.producer({
+    requestTimeoutMs: prng.pick([300, 2_000]),
+    receiptTokens: true,
+  });
+  const { incarnation } = world.process(name);
+  for (let next = 0; next < IDS;) {
+    const records = [];
+    for (const end = Math.min(IDS, next + prng.integer(1, 6)); next < end; next++) {
+      const [id, key] = [`id-${next}`, ['a', 'a', 'd', null][next % 4] ?? null];
+      records.push({ topic: TOPIC, key, value: id, id, deliverAt: world.nowMs });
+      if (prng.chance(0.2))
+        records.push({ topic: TOPIC, key, value: `${name}/${incarnation}/${next}` });
+    }
+    const sends = records.map(async (one) => ({ ...one, receipt: await producer.send(one) }));
+    sent.push(...(await Promise.all(sends)));
+  }
+  await client.close();
+}
+
+const placeOf = (at: Pick<Receipt, 'partition' | 'offset' | 'timestamp'>): string =>
+  `${at.partition}@${at.offset} of ${at.timestamp}`;
+
+/** Returns where the topic has each value. */
+async function readPlaces({ client }: Rig): Promise<Map<string, string>> {
+  const ends = await client.admin.listOffsets({ topic: TOPIC });
+  const partitions = ends.map(({ partition, offset }) => ({
+    topic: TOPIC,
+    partition,
+    until: offset,
+  }));
+  const places = new Map<string, string>();
+  for await (const record of client.consumer({ partitions, from: 'earliest' })) {
+    const value = String(record.value);
+    if (places.has(value)) throw new Error(`duplicate: "${value}" is in the topic twice (H1)`);
+    places.set(value, placeOf(record));
+  }
+  return places;
+}
+
+function checkReceipts(lives: readonly Sent[][], places: ReadonlyMap<string, string>): void {
+  const all = lives.flat();
+  for (const { value, receipt } of all) {
+    if (places.get(value) !== placeOf(receipt))
+      throw new Error(`"${value}" is at ${places.get(value)}, not at ${placeOf(receipt)} (H1)`);
+    if (!value.startsWith('id-')) continue;
+    const receipts = all.filter((one) => one.value === value).map((one) => one.receipt);
+    if (receipts.some(({ token }) => token !== receipt.token))
+      throw new Error(`the receipts of "${value}" have different tokens (H1)`);
+    const firsts = receipts.filter(({ isRepeat }) => isRepeat === false).length;
+    if (firsts > 1 || (firsts === 0 && lives.length === SENDERS.length))
+      throw new Error(`${firsts} sends of "${value}" were told that they are the first`);
+  }
+}
+
+/** Another process may have written an id earlier, so a record without an id can be overtaken by a later id. */
+function checkOrder(sent: readonly Sent[]): void {
+  for (const [at, { key, value, receipt }] of sent.entries()) {
+    const overtaken = sent
+      .slice(0, at)
+      .find(
+        (one) =>
+          key !== null &&
+          one.key === key &&
+          one.receipt.offset > receipt.offset &&
+          (one.value.startsWith('id-') || !value.startsWith('id-')),
+      );
+    if (overtaken) throw new Error(`reordered: "${value}" is before "${overtaken.value}"`);
+  }
+}
