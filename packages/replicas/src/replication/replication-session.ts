@@ -427,9 +427,11 @@ export class ReplicationSession {
   }
 
   #took(subscription: Subscription, batches: Uint8Array, reserved: number): void {
-    this.#credit += reserved - batches.length;
+    this.#credit += reserved;
     subscription.isBehind = false;
     if (subscription.hasEnded || this.#closed) return;
+    // The follower returns credit only for the bytes that it receives.
+    this.#credit -= batches.length;
     if (batches.length > 0) {
       const { gapsBelow, producers } = subscription.partition.log;
       const mayHaveGaps = subscription.sent < gapsBelow;

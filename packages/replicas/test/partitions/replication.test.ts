@@ -287,6 +287,30 @@ describe('three brokers', () => {
     });
   });
 
+  test('keep the credit of reads whose subscription ends while the disk works', async () => {
+    const world = new PartitionWorld();
+    await world.run(async () => {
+      await cluster(world);
+      const client = await world.client();
+      await world.kill(3);
+      world.fence(3);
+      await client.produce(1, 'orders', ['x'.repeat(1_000_000)]);
+      const partition = world.partition(1, 'orders');
+      const read = partition.log.read.bind(partition.log);
+      // Together, these reads are larger than the follower's credit of 16 MiB.
+      let interruptionsLeft = 20;
+      partition.log.read = async (...range) => {
+        const batches = await read(...range);
+        if (interruptionsLeft-- > 0)
+          for (const each of partition.leader?.subscribers ?? []) each.ended('FENCED_LEADER_EPOCH');
+        return batches;
+      };
+      await world.boot(3);
+      await isr(world, [1, 2, 3], 60_000);
+      expect(interruptionsLeft).toBeLessThan(0);
+    });
+  });
+
   test('send many partitions to a new follower without waiting for its responses', async () => {
     const world = new PartitionWorld();
     await world.run(async () => {
