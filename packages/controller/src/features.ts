@@ -47,6 +47,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 17: timelines of topics; frozen topics; the moments of mirrors, and rewinds of logs.
  * - 18: contexts of the schema registry, and unchecked schemas; batches of admin changes.
  * - 19: degraded brokers.
+ * - 20: schedules; jobs that outlive their leader, are postponed or cancelled; rate limits of queues.
  */
 export const METADATA_VERSION = 'metadata.version';
 

@@ -229,7 +229,7 @@ export class QuorumStorage {
       // next startup still checks whether any fsynced entries are missing.
       const facts = { directory: this.#options.directory, why: messageOf(error) };
       this.#deps.logger.error(
-        'could not record in failed-logs that the metadata log has failed',
+        'could not record in durable-mark that the metadata log has failed',
         facts,
       );
     }

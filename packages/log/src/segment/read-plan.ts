@@ -152,7 +152,7 @@ export class ReadPlan {
       at += size;
       this.#base = next;
       this.#last = undefined;
-      this.#byIndex = this.#byIndex && at === 0;
+      this.#byIndex = false;
     }
   }
 
