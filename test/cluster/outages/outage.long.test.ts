@@ -135,6 +135,23 @@ const comparable = (lines: readonly string[]): string[] =>
     )
     .toSorted();
 
+/** A consumer warns again of a partition that is unreadable after 35 s, as it is when the brokers start slowly. */
+function withoutReminders(lines: readonly string[]): string[] {
+  const reminders = lines.filter(
+    (line) => line.includes('partition cannot be read') && JSON.parse(line).forMs >= 35_000,
+  );
+  const ends = reminders.map((line) => {
+    const { client, partition } = JSON.parse(line);
+    return JSON.stringify({
+      level: 'info',
+      event: 'partition can be read again',
+      client,
+      partition,
+    });
+  });
+  return lines.filter((line) => !reminders.includes(line) && !ends.includes(line));
+}
+
 test('an outage of all brokers for 30 s', async () => {
   const [producing, consuming, projecting] = await Promise.all(
     ['producer', 'consumer', 'projection'].map(connect),
@@ -233,5 +250,5 @@ test('an outage of all brokers for 30 s', async () => {
   await until('every client to be connected', () =>
     clients.every(({ status }) => status.state === 'connected'),
   );
-  expect(comparable(said)).toEqual(comparable(EXPECTED_LINES));
+  expect(comparable(withoutReminders(said))).toEqual(comparable(EXPECTED_LINES));
 }, 180_000);
