@@ -17,7 +17,7 @@
 const ANCESTORS_MAX = 32;
 
 export interface Timeline {
-  /** A UUID. A topic's first timeline has the id of the topic. */
+  /** The UUID of this branch of a topic's history. The first branch has the id of the topic. */
   readonly id: string;
   /** The earlier timelines of the topic, the oldest first. */
   readonly ancestors: readonly Ancestor[];

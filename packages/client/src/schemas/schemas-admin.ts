@@ -197,7 +197,7 @@ const isDefinition = (schema: wire.NewSchema): boolean =>
 
 const explain = (error: unknown): never => explainOldBroker(error, 'keep schemas');
 
-/** Validates options and builds the request. The request's defaults define the valid names and their types. */
+/** Builds a gRPC request from the options. Each option must have the name and type of one of its fields. */
 function checked<Request extends object>(
   method: string,
   given: NoInfer<Partial<Request>> & AdminCallOptions,

@@ -52,8 +52,8 @@ async function decommission(
     if ((await begin(context)) !== 'skipped') return added;
     await Promise.all([added, world.sleep(LOOK_MS)]);
   }
-  // The decommission was refused. Restart a dead broker if old nodes or too few voters rule out a
-  // retry.
+  // A refused decommission cannot succeed later while some nodes run an older version, or while the
+  // quorum needs this voter. The broker then stays in the cluster, so restart it if it is down.
   const isHopeless =
     cluster.outdated.size > 0 || (cluster.voters.includes(id) && cluster.voters.length < 3);
   if (isHopeless) cluster.revive(id);
