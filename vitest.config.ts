@@ -47,6 +47,9 @@ const OPTIMIZE_LATER = process.versions.node.startsWith('20.')
   ? ['--interrupt-budget=1000000']
   : [];
 
+/** Simulated clusters create many short-lived objects, so a larger young generation saves CPU time. */
+const COLLECT_LESS_OFTEN = '--max-semi-space-size=64';
+
 const project = (name: string, include: string[], exclude: string[], options: object = {}) => ({
   test: {
     name,
@@ -59,7 +62,7 @@ const project = (name: string, include: string[], exclude: string[], options: ob
     hookTimeout: 120_000,
     // Tests wait much of the time, so there are more workers than cores.
     maxWorkers: 3,
-    execArgv: OPTIMIZE_LATER,
+    execArgv: [...OPTIMIZE_LATER, COLLECT_LESS_OFTEN],
     // Node.js loads the compiled packages itself. Through Vite they would take half as long again.
     server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
     ...options,
