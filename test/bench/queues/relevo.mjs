@@ -1,8 +1,13 @@
-/** Relevo's SDK. Argument: the brokers. */
-import { Relevo } from '@relevo/client';
+/** Relevo's SDK. Arguments: the workspace that has the SDK, and the brokers. */
+import { createRequire } from 'node:module';
+import { pathToFileURL } from 'node:url';
 import { serveLoad } from './load.mjs';
 
-const relevo = await Relevo.connect({ brokers: process.argv[2].split(',') });
+const [root, brokers] = process.argv.slice(2);
+const { Relevo } = await import(
+  pathToFileURL(createRequire(`${root}/`).resolve('@relevo/client')).href
+);
+const relevo = await Relevo.connect({ brokers: brokers.split(',') });
 const producer = relevo.producer();
 
 await serveLoad({

@@ -1,11 +1,13 @@
 /** The servers that queue-peers.ts compares, each with the program that makes its load. */
-import { mkdirSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fromConda, fromNpm, installed } from '../../interop/install.ts';
 import { TestCluster } from '../../lib/cluster.ts';
+import type { LineProcess } from '../../lib/line-process.ts';
 import { freePorts } from '../../lib/ports.ts';
 import { startDaemon } from '../../lib/servers/daemon.ts';
 import { startNatsCluster } from '../../lib/servers/nats.ts';
+import { until } from '../../lib/wait.ts';
 
 export interface QueueServers {
   /** Arguments of node for the load. */
@@ -13,6 +15,8 @@ export interface QueueServers {
   /** SIGKILL for all servers at once. */
   kill(): Promise<unknown>;
   restart(): Promise<unknown>;
+  /** Stores the CPU profiles of the servers and of `load` since the last call, under the name `step`. */
+  profile?(step: string, load: LineProcess): Promise<void>;
 }
 
 const program = (name: string): string => join(import.meta.dirname, `${name}.mjs`);
@@ -24,11 +28,39 @@ function installedLoad(name: string, ...packages: string[]): string[] {
   return [...client.command];
 }
 
-export async function startRelevo(brokers: number): Promise<QueueServers> {
+/** Runs the brokers and the SDK of the workspace `root`. `profiles` is a folder for their CPU profiles. */
+export async function startRelevo(
+  root: string,
+  brokers: number,
+  profiles?: string,
+): Promise<QueueServers> {
   const settings = { 'default.replication.factor': brokers };
-  const cluster = await TestCluster.start({ brokers, settings, ownSessions: true });
+  const profiler =
+    profiles === undefined ? [] : ['--require', join(import.meta.dirname, '../wide/profiler.cjs')];
+  const cluster = await TestCluster.start({
+    brokers,
+    settings,
+    ownSessions: true,
+    cli: join(root, 'packages/cli/dist/main.js'),
+    nodeArguments: () => profiler,
+  });
+  // The profiler names its file after the last argument of its process.
+  const loadFile = join(cluster.directory, 'load');
   return {
-    load: [program('relevo'), cluster.bootstrap.join(',')],
+    load: [...profiler, program('relevo'), root, cluster.bootstrap.join(','), loadFile],
+    async profile(step, load) {
+      if (profiles === undefined) return;
+      mkdirSync(profiles, { recursive: true });
+      for (const each of [load, ...cluster.brokers]) {
+        const [name, path] =
+          'id' in each ? [`broker-${each.id}`, each.configFile] : ['client', loadFile];
+        const file = `${path}.cpuprofile`;
+        each.signal('SIGUSR2');
+        await until(`the profile of ${name}`, () => existsSync(file));
+        copyFileSync(file, join(profiles, `${step}-${name}.cpuprofile`));
+        rmSync(file);
+      }
+    },
     kill: () => Promise.all(cluster.brokers.map((broker) => broker.kill())),
     restart: () => {
       for (const broker of cluster.brokers) broker.start();
