@@ -145,6 +145,11 @@ test("the worker that replaces BullMQ's retries, stores a result, and rejects", 
   const adding = start('add.mjs');
   await adding.ended;
   expect(adding.lines).toEqual(['accepted sent to anna@example.com in attempt 2']);
+  expect((await relevo.admin.queues.describe('mailer')).settings).toContainEqual({
+    name: 'share.rate.limit.max',
+    value: '100',
+    isDefault: false,
+  });
   await relevo.producer().send({ topic: 'emails', value: '{}' });
   const letters = relevo.consumer({ topics: ['emails-failed'], from: 'earliest' });
   const { value: letter } = await letters[Symbol.asyncIterator]().next();

@@ -24,6 +24,7 @@ import { recordMoves } from './moves.ts';
 import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
 import { recordOwners } from './owners.ts';
 import { recordIds } from './record-ids.ts';
+import { recordRateLimit } from './rate-limit.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
@@ -96,6 +97,7 @@ try {
   await recordSchemas(relevo);
   await recordContexts(relevo);
   await recordSecurity(relevo);
+  await recordRateLimit(relevo);
   await recordOwners(relevo, cluster.bootstrap);
   await recordMqtt(relevo, mqttPorts(cluster)[0]);
   await admin.brokers.degrade(2);
@@ -125,6 +127,7 @@ try {
     hasDelivery: true,
     hasMoves: true,
     hasSecurity: true,
+    hasRateLimit: true,
     hasMqtt: true,
     hasOwners: true,
     hasUndo: true,

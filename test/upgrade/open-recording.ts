@@ -13,6 +13,7 @@ import { MOVES, finishMoves } from './moves.ts';
 import { MQTT, readMqtt } from './mqtt.ts';
 import { OWNERS } from './owners.ts';
 import { LONG_IDS, checkIds } from './record-ids.ts';
+import { RATE_LIMIT, readRateLimit } from './rate-limit.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
@@ -99,6 +100,7 @@ export async function openRecording(name: string): Promise<void> {
       expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
     if (earlier.hasMqtt === true)
       expect(await readMqtt(relevo, mqttPorts(cluster)[1])).toEqual(MQTT);
+    if (earlier.hasRateLimit === true) expect(await readRateLimit(relevo)).toEqual(RATE_LIMIT);
     if (earlier.hasOwners === true)
       expect(await relevo.admin.security.deadLetterRights()).toEqual(OWNERS);
     if (earlier.hasUndo === true) expect(await readUndo(relevo)).toEqual(UNDO);

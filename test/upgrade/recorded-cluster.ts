@@ -45,6 +45,8 @@ export interface RecordedCluster {
   readonly hasSecurity?: boolean;
   /** Whether it has what `recordMqtt` writes. Missing in versions without MQTT. */
   readonly hasMqtt?: boolean;
+  /** See `rate-limit.ts`. */
+  readonly hasRateLimit?: boolean;
   /** See `owners.ts`. */
   readonly hasOwners?: boolean;
   /** See `undo.ts`. */

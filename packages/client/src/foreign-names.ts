@@ -107,6 +107,7 @@ const HINTS: Readonly<Record<string, Hints>> = {
     initialRetryTime: meant('initialMs'),
     maxRetryTime: meant('maxMs'),
   },
+  'rate limit': { duration: meant('perMs') },
   processor: { ...MEMBER, ...HANDLING },
   "processor's run": HANDLING,
   queue: {
@@ -117,12 +118,13 @@ const HINTS: Readonly<Record<string, Hints>> = {
     ...forAll(['lockDuration', 'stalledInterval'], meant('lockMs')),
     defaultJobOptions: 'pass "retry" to run()',
     maxStalledCount: 'a lost lock counts as one of the "attempts"',
-    limiter: 'queues have no rate limit; "concurrency" limits the jobs of a worker',
+    limiter: 'use "rateLimit": { max, perMs }',
     autorun: 'call run({ handler }) to start the work',
     connection: CONNECTION,
   },
   "worker's run": {
     ...HANDLING,
+    ...forAll(['rateLimit', 'limiter'], 'pass "rateLimit" to relevo.queue()'),
     lockMs: 'pass "lockMs" to relevo.queue()',
     connection: CONNECTION,
   },

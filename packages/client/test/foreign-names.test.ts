@@ -58,7 +58,7 @@ const CASES: readonly (readonly [what: string, call: Call, hints: Record<string,
   [
     'a queue',
     (client, options) => client.queue(options),
-    { lockDuration: '"lockMs"', limiter: 'no rate limit', removeOnComplete: 'retention.ms' },
+    { lockDuration: '"lockMs"', limiter: '"rateLimit"', removeOnComplete: 'retention.ms' },
   ],
   [
     'run of a queue',

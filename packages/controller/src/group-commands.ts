@@ -5,7 +5,13 @@
 import { ApiError } from '@relevo/base/errors';
 import { actorKey } from '@relevo/base/rights';
 import type { AlterGroupConfig, Decision, Nothing } from './commands.ts';
-import { METADATA_VERSION, OWNERS_LEVEL, SHARE_GROUPS_LEVEL, levelOf } from './features.ts';
+import {
+  JOBS_LEVEL,
+  METADATA_VERSION,
+  OWNERS_LEVEL,
+  SHARE_GROUPS_LEVEL,
+  levelOf,
+} from './features.ts';
 import { DEAD_LETTER_SETTING, checkGroupSetting, checkGroupSettingName } from './group-config.ts';
 import type { ClusterImage } from './image.ts';
 import { validateGroupId } from './parts/groups.ts';
@@ -38,6 +44,7 @@ export function decideAlterGroupConfig(
   const records: GroupSettingRecord[] = [];
   for (const [name, given] of set) {
     const value = checkGroupSetting(name, given);
+    if (name.startsWith('share.rate.limit.')) checkRateLimitLevel(image, name);
     const was = present?.get(name);
     if (was === value || (onlyIfUnset && was !== undefined)) continue;
     records.push({ kind: 'groupSetting', groupId: group, name, value });
@@ -70,6 +77,13 @@ function ownerChange(
   const [before, after] = [actorKey(image.deadLetterOwners.get(group)), actorKey(owner)];
   if (after.length > before.length) checkRoom(image, group);
   return after === before ? [] : [{ kind: 'deadLetterOwner', groupId: group, owner }];
+}
+
+function checkRateLimitLevel({ features }: ClusterImage, name: string): void {
+  const level = levelOf(features, METADATA_VERSION);
+  if (level >= JOBS_LEVEL) return;
+  const message = `${name} needs ${METADATA_VERSION} ${JOBS_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`;
+  throw new ApiError('INVALID_CONFIG', message);
 }
 
 function checkRoom({ groupSettings, deadLetterOwners }: ClusterImage, group: string): void {

@@ -84,6 +84,16 @@ export const SHARE_ROWS = {
     schema: boolean.default(false),
     text: 'Members get no records, but can acknowledge those they hold.',
   },
+  rateLimitMax: {
+    name: 'share.rate.limit.max',
+    schema: integer(0, 1_000_000_000).default(0),
+    text: 'All members together get this many records per `share.rate.limit.per.ms`, evenly spaced. 0: no limit.',
+  },
+  rateLimitPerMs: {
+    name: 'share.rate.limit.per.ms',
+    schema: integer(1, DAY_MS).default(1000),
+    text: 'The period of `share.rate.limit.max`.',
+  },
   recordLockDurationMs: {
     name: 'share.record.lock.duration.ms',
     schema: integer(100, 12 * HOUR_MS).default(30_000),
@@ -112,6 +122,10 @@ export const SHARE_ROWS = {
 } satisfies Record<string, ShareRow>;
 
 export const SHARE_DEFAULTS: ShareSettings = defaultsOf(SHARE_ROWS);
+
+/** A group's rate limit, or 0 if it has none. */
+export const jobsPerMsOf = ({ rateLimitMax, rateLimitPerMs }: ShareSettings): number =>
+  rateLimitMax / rateLimitPerMs;
 
 const SETTINGS = byName<keyof ShareSettings, ShareRow>(SHARE_ROWS);
 

@@ -38,3 +38,7 @@ export const DEAD_LETTER_HEADERS = {
 } as const;
 
 export type DeadLetterReason = 'rejected' | 'out-of-attempts';
+
+/** The warning for whoever combines order per key with several topics, such as one topic for each priority. */
+export const ORDER_WARNING =
+  'ordering holds within each topic: send all jobs of a key to the same one, or they can overlap and overtake each other';

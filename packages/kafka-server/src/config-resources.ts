@@ -48,20 +48,24 @@ export const alterApi = <Asked extends Resource, Request extends AlterRequest<As
     entriesOf: ({ resources }) => resources,
     keyOf: resourceKey,
     handle: async (caller, resource: Asked, { validateOnly }) => {
-      await alterResource(deps, caller, resource, changeOf(resource), validateOnly);
-      return alterConfigsResourceResponse(resource);
+      const warning = await alterResource(deps, caller, resource, changeOf(resource), validateOnly);
+      return alterConfigsResourceResponse({
+        ...resource,
+        ...(warning && { errorMessage: warning }),
+      });
     },
     refuse: (error, resource) => alterConfigsResourceResponse({ ...resource, ...error }),
     responseOf: (responses) => alterConfigsResponse({ responses }),
   });
 
+/** Resolves to a warning about the new settings, if there is one. */
 async function alterResource(
   { admin, brokerSettings, queues }: ApiDeps,
   caller: Caller,
   resource: Resource,
   changeOf: (present: PresentSettings) => WholeValues,
   validateOnly: boolean,
-): Promise<void> {
+): Promise<string | undefined> {
   const { resourceType, resourceName: name } = resource;
   if (resourceType === RESOURCE.group) {
     const checked = (present: PresentSettings): WholeValues => {
@@ -70,16 +74,17 @@ async function alterResource(
         throw readOnly(resource);
       return change;
     };
-    await queues.alter(caller, name, checked, validateOnly);
-    return;
+    const settings = await queues.alter(caller, name, checked, validateOnly);
+    return settings.find(({ warning }) => warning)?.warning;
   }
   if (resourceType === RESOURCE.broker || resourceType === RESOURCE.brokerLogger) {
     const wanted = resourceType === RESOURCE.broker ? changeOf : levelChange(changeOf);
     await brokerSettings.alter(caller, brokerNamed(name), wanted, validateOnly);
-    return;
+    return undefined;
   }
   if (resourceType !== RESOURCE.topic) throw readOnly(resource);
   await admin.alterTopicConfig(caller, name, changeOf, validateOnly);
+  return undefined;
 }
 
 function readOnly(resource: Resource): ApiError {

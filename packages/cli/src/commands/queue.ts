@@ -239,6 +239,7 @@ async function alter(
   }
   const settings = await (await connect()).admin.queues.alter({ group, set, unset });
   out.result({ group, settings }, () => settingsTable(settings, out.style));
+  for (const { warning } of settings) if (warning) out.note(`warning: ${warning}`);
 }
 
 async function reset(

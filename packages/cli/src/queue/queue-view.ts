@@ -64,6 +64,7 @@ export function queueText(queue: CountedQueue, style: Style): string {
   ];
   const dead = deadLettersText(queue.deadLetters, style);
   if (dead !== '') parts.push(dead);
+  for (const { warning } of settings) if (warning) parts.push(`warning: ${warning}`);
   if (workers.length > 0) {
     const rows = workers.map(({ memberId, host, topics }) => [memberId, host, topics.join(',')]);
     parts.push(table(['worker', 'host', 'topics'], rows, style));

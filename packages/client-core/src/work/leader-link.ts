@@ -58,7 +58,6 @@ const HEARTBEAT = { open: undefined, credits: [], acknowledgements: [], stop: fa
 export interface LinkOptions {
   readonly address: string;
   readonly open: Omit<OpenLeaderWork, 'resumes' | 'receiveBytesMax'>;
-  readonly isPrioritized: boolean;
 }
 
 export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
@@ -103,13 +102,13 @@ export class LeaderLink implements JobOrigin {
   #ticker: TimerHandle | undefined;
   #linger: TimerHandle | undefined;
 
-  constructor({ address, open, isPrioritized }: LinkOptions, deps: LinkDeps, events: LinkEvents) {
+  constructor({ address, open }: LinkOptions, deps: LinkDeps, events: LinkEvents) {
     this.address = address;
     this.#open = open;
     this.#deps = deps;
     this.#events = events;
     this.sources = open.topics.map((_, index) => {
-      const rank = isPrioritized ? index : 0;
+      const rank = open.prioritized ? index : 0;
       return { rank, credit: 0, unsent: 0, isDrained: false, turn: 0, askedMs: 0 };
     });
     this.#leaseStartMs = deps.clock.monotonicMs();

@@ -50,6 +50,7 @@ export interface OpenLeaderWork {
   readonly resumes: boolean;
   readonly metadataIndex: number;
   readonly receiveBytesMax: number;
+  readonly prioritized: boolean | undefined;
 }
 
 /**

@@ -183,9 +183,15 @@ export class WorkSession {
   #linkTo(address: string): LeaderLink | undefined {
     const known = this.#active.get(address);
     if (known !== undefined || this.#failures.get(address)?.timer !== undefined) return known;
-    const { group, memberId, topics, isPrioritized, metadataIndex } = this.#options;
-    const open = { group, topics, metadataIndex, holder: `${memberId}/${++this.#linksOpened}` };
-    const link: LeaderLink = new LeaderLink({ address, open, isPrioritized }, this.#deps, {
+    const { group, memberId, topics, isPrioritized: prioritized, metadataIndex } = this.#options;
+    const open = {
+      group,
+      topics,
+      prioritized,
+      metadataIndex,
+      holder: `${memberId}/${++this.#linksOpened}`,
+    };
+    const link: LeaderLink = new LeaderLink({ address, open }, this.#deps, {
       onJob: (job) => {
         const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);
         this.#buffer.splice(before + 1, 0, job);

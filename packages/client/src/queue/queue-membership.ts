@@ -3,7 +3,11 @@ import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
-import type { JoinQueueRequest, QueueSubscription } from '@relevo/rpc/gen/client/queues';
+import type {
+  JoinQueueRequest,
+  JoinQueueResponse,
+  QueueSubscription,
+} from '@relevo/rpc/gen/client/queues';
 import { callError, isRetriable } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
@@ -21,6 +25,8 @@ const FAILURES_PER_WARNING = 10;
 export interface MembershipEvents {
   /** Called when the worker first joins the queue, and again if it rejoins because the cluster was replaced. */
   onJoined(metadataIndex: number): void;
+  /** Called for each message of the broker, about once a second. */
+  onHeard(answer: JoinQueueResponse): void;
   onFailed(error: RelevoError): void;
 }
 
@@ -59,11 +65,11 @@ export class QueueMembership {
     const { clusterId } = metadata.view;
     const channel = connections.channel(metadata.anyBroker.pick());
     const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
-      onMessage: ({ metadataIndex }) => {
+      onMessage: (answer) => {
         // Ignore responses if the cluster id has changed since this stream was opened. The stream
         // then times out, and the worker rejoins, sending the queue's settings to the new cluster.
         const isCurrent = this.#stream === stream && clusterId === metadata.view.clusterId;
-        if (isCurrent && this.#left === undefined) this.#onAnswer(clusterId, metadataIndex);
+        if (isCurrent && this.#left === undefined) this.#onAnswer(clusterId, answer);
       },
       onEnd: (error) => {
         if (this.#stream === stream)
@@ -96,13 +102,14 @@ export class QueueMembership {
     });
   }
 
-  #onAnswer(clusterId: string, metadataIndex: number): void {
+  #onAnswer(clusterId: string, answer: JoinQueueResponse): void {
+    this.#events.onHeard(answer);
     this.#failures = 0;
     this.joining = undefined;
     this.#expectAnswer(SILENCE_MS);
     if (this.#joinedClusterId === clusterId) return;
     this.#joinedClusterId = clusterId;
-    this.#events.onJoined(metadataIndex);
+    this.#events.onJoined(answer.metadataIndex);
   }
 
   #onEnd(error: RpcError): void {

@@ -7,6 +7,7 @@ import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
 import type { HandlerContext, HandlingOptions } from '../handlers/handling-options.ts';
 import type { Isolation } from '../isolation.ts';
 import {
+  DAY_MS,
   checkFunction,
   checkMethods,
   checkNames,
@@ -38,6 +39,11 @@ export interface QueueSettings extends Pick<HandlingOptions, 'by' | 'retry' | 'd
   readonly isolation?: Isolation;
   /** How long the result of a job can be read, ms. Default: 24 hours. */
   readonly resultRetentionMs?: number;
+  /**
+   * All workers together start `max` jobs per `perMs` (1 ms to 1 day), evenly spaced. Retries count
+   * too. `max: 0` removes the limit. Default: no limit.
+   */
+  readonly rateLimit?: { readonly max: number; readonly perMs: number };
 }
 
 export interface QueueOptions<Key, Value>
@@ -87,6 +93,8 @@ export interface WorkerSettings {
   readonly prefetch: number;
   /** The queue settings to store, by their names in the cluster, such as `share.delivery.count.limit`. */
   readonly settings: ReadonlyMap<string, string>;
+  /** The name of the option for each queue setting that has one. */
+  readonly optionNames: ReadonlyMap<string, string>;
 }
 
 const NAMES: NamesOf<QueueOptions<never, never>> = {
@@ -110,6 +118,7 @@ const NAMES: NamesOf<QueueOptions<never, never>> = {
   lockMs: true,
   isolation: true,
   resultRetentionMs: true,
+  rateLimit: true,
 };
 const CALLBACK_NAMES: NamesOf<QueueRunOptions<never, never>> = { onAccepted: true, onError: true };
 const LOCK_MAX_MS = 12 * 3_600_000;
@@ -128,19 +137,28 @@ export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): W
     prioritized: flag('prioritized', options.prioritized ?? false),
     concurrency: wholeWithin('concurrency', options.concurrency ?? 1, 1, WORKER_JOBS_MAX),
     prefetch: wholeWithin('prefetch', options.prefetch ?? 500, 0, WORKER_JOBS_MAX),
-    settings: clusterSettings(options),
+    ...clusterSettings(options),
   };
 }
 
-function clusterSettings(options: QueueSettings): ReadonlyMap<string, string> {
+function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings' | 'optionNames'> {
+  const optionNames = new Map<string, string>();
   const settings = new Map<string, string>();
   checkHandling(options);
   const { attempts, initialMs, maxMs } = options.retry ?? {};
+  const { rateLimit } = options;
+  if (rateLimit !== undefined) {
+    checkNames('rate limit', rateLimit, { max: true, perMs: true });
+    if (rateLimit.max === undefined || rateLimit.perMs === undefined)
+      throw invalid('rateLimit', 'an object with max and perMs', rateLimit);
+  }
   const values = {
     ...options,
     'retry.attempts': attempts,
     'retry.initialMs': initialMs,
     'retry.maxMs': maxMs,
+    'rateLimit.max': rateLimit?.max,
+    'rateLimit.perMs': rateLimit?.perMs,
   };
   const add = <Name extends keyof typeof values>(
     names: readonly Name[],
@@ -148,6 +166,7 @@ function clusterSettings(options: QueueSettings): ReadonlyMap<string, string> {
     check: (name: string, value: NonNullable<(typeof values)[Name]>) => string | number,
   ): void => {
     for (const name of names) {
+      optionNames.set(setting, name);
       const value = values[name];
       if (value !== undefined) settings.set(setting, String(check(name, value)));
     }
@@ -167,7 +186,9 @@ function clusterSettings(options: QueueSettings): ReadonlyMap<string, string> {
   add(['lockMs'], 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
   add(['isolation'], 'share.isolation.level', among('read_uncommitted', 'read_committed'));
   add(['resultRetentionMs'], 'share.result.retention.ms', between(0, DELAY_MAX_MS));
-  return settings;
+  add(['rateLimit.max'], 'share.rate.limit.max', between(0, 1_000_000_000));
+  add(['rateLimit.perMs'], 'share.rate.limit.per.ms', between(1, DAY_MS));
+  return { settings, optionNames };
 }
 
 /** Validates the arguments of `run`, and converts `run(handler, more)` to one options object. */
@@ -191,5 +212,5 @@ export function jobRunOptions<Key, Value>(
 export const withHandling = (worker: WorkerSettings, run: HandlingOptions): WorkerSettings => ({
   ...worker,
   concurrency: run.concurrency ?? worker.concurrency,
-  settings: new Map([...worker.settings, ...clusterSettings(run)]),
+  settings: new Map([...worker.settings, ...clusterSettings(run).settings]),
 });

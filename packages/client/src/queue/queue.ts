@@ -9,7 +9,7 @@ import { deserializersOf } from '../consumer/deserializers.ts';
 import { RelevoError, abortedError, callError, callbackError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
-import type { HandlerContext, Ordering } from '../handlers/handling-options.ts';
+import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
@@ -33,6 +33,7 @@ import type {
   QueueRunOptions,
   WorkerSettings,
 } from './queue-options.ts';
+import { SettingsWatch } from './settings-watch.ts';
 import { untilStartOffsets } from './start-offsets.ts';
 
 export interface QueueDeps extends LinkDeps {
@@ -55,6 +56,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #feed: JobFeed;
   #membership: QueueMembership | undefined;
   readonly #watch: JobWatch;
+  readonly #settingsWatch: SettingsWatch;
   readonly #context: JobContext<Key, Value>;
   readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
@@ -83,7 +85,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#settings = settings;
     this.#watch = new JobWatch(settings.group, ports);
     this.#deps = deps;
-    this.#warnOfOrder(options.by ?? options.ordering);
+    this.#settingsWatch = new SettingsWatch(ports.logger);
+    this.#settingsWatch.heard(settings, { settings: [], warnings: [] });
     this.#feed = new JobFeed(settings, deps);
     this.#context = {
       ...deserializersOf(options),
@@ -141,7 +144,6 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const settings = withHandling(this.#settings, options);
     this.#begin();
     this.#settings = settings;
-    this.#warnOfOrder(options.by);
     // The options of `run` may change queue settings, which are sent only when joining. So if
     // `start` has already joined, leave and join again.
     if (this.#membership !== undefined) await (this.#leftToRejoin = this.#disconnect());
@@ -239,6 +241,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const onFailed = (error: RelevoError): void => this.#fail(error);
     this.#feed = new JobFeed(this.#settings, this.#deps);
     this.#membership = new QueueMembership(memberId, { ...this.#settings, clientId }, this.#deps, {
+      onHeard: (answer) => {
+        this.#settingsWatch.heard(this.#settings, answer);
+        // Compare only once the options of `run` are known, and have been sent to the broker.
+        if (this.#isUsed && !this.#leftToRejoin) this.#settingsWatch.compare(this.#settings);
+      },
       onJoined: (metadataIndex) => {
         this.#feed.start({ memberId, metadataIndex }, onFailed);
         this.#joined.resolve();
@@ -375,15 +382,6 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     } catch (thrown) {
       this.#fail(callbackError('onAccepted', thrown));
     }
-  }
-
-  #warnOfOrder(by: Ordering | undefined): void {
-    const { group, topics } = this.#settings;
-    if (by !== 'key' || topics.length === 1) return;
-    this.#deps.ports.logger.warn(
-      'ordering holds within each topic: send all jobs of a key to the same one, or they can overlap and overtake each other',
-      { group, topics: [...topics] },
-    );
   }
 
   #warn(event: string, job: HeldJob, error: unknown): void {

@@ -39,6 +39,8 @@ export interface DescribedQueueSetting {
   readonly value: string;
   /** True if the setting is not set on this queue, so that its default applies. */
   readonly isDefault: boolean;
+  /** Why the value may not have the effect that you expect. `alter` also logs this. */
+  readonly warning?: string | undefined;
 }
 
 export interface QueueChange extends AdminCallOptions {

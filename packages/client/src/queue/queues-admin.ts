@@ -89,7 +89,10 @@ export class QueuesAdmin {
     for (const name of list('unset', unset)) text('a setting', name);
     const what = `changing the settings of queue "${checkGroup(group)}"`;
     const request = { group, set: configMap(set), unset };
-    return (await this.#call(methods.alterQueue, request, what, options)).settings;
+    const { settings } = await this.#call(methods.alterQueue, request, what, options);
+    for (const { warning } of settings)
+      if (warning) this.#deps.ports.logger.warn(warning, { group });
+    return settings;
   }
 
   /** Workers get no more jobs, but finish those that they have. Rejects with GROUP_ID_NOT_FOUND. */

@@ -242,3 +242,17 @@ test(
     expect(answers.flatMap((each) => each.jobs)).toMatchObject([{ attempt: 1 }]);
   }),
 );
+
+test(
+  'a worker with several topics is told when its queue gets order per key',
+  queueScenario(async (scene) => {
+    const { say } = await call(scene, QueuesService.work);
+    expect(
+      await say(workRequest({ subscribe: { ...subscribe, topics: ['failed', 'jobs'] } })),
+    ).toEqual([]);
+    await scene.queues.alter({ group: 'crew', set: { 'share.ordering': 'key' } });
+    expect(await say(workRequest({}))).toMatchObject([
+      { warnings: [expect.stringContaining('within each topic')] },
+    ]);
+  }),
+);

@@ -24,7 +24,10 @@ import { missingBrokers } from './groups.ts';
 const held = { queue: name, token: string.describe('From the job. It works on any broker.') };
 const stored = text.max(JOB_RESULT_BYTES_MAX).optional().describe('Up to 16 KiB as UTF-8.');
 const lockMs = number.describe('Finish or extend the job within this time.');
-const settings = z.array(z.object({ name: string, value: string, isDefault: boolean }));
+const settings = z.array(
+  z.object({ name: string, value: string, isDefault: boolean, warning: string.optional() }),
+);
+const warnings = z.array(string).optional().describe('Settings that may not work as you expect.');
 const deadLetters = z
   .object({
     count: number.describe('Those that were not sent back or discarded.'),
@@ -52,7 +55,10 @@ export const QUEUE_ROUTES = {
       values,
       decode,
     }),
-    output: z.object({ jobs: z.array(record.extend({ token: string, attempt: number, lockMs })) }),
+    output: z.object({
+      jobs: z.array(record.extend({ token: string, attempt: number, lockMs })),
+      warnings,
+    }),
   },
   extendJob: {
     method: 'POST',
@@ -141,7 +147,7 @@ export const QUEUE_ROUTES = {
     path: '/v1/queues/{queue}/settings',
     summary: 'Change settings of a queue, which need not exist yet',
     input: z.strictObject({ queue: name, ...settingChanges }),
-    output: z.object({ settings }),
+    output: z.object({ settings, warnings }),
   },
   deleteQueue: {
     method: 'DELETE',

@@ -69,6 +69,7 @@ export interface JobTakesDeps extends WorkerDeps {
 }
 
 interface Membership {
+  readonly group: string;
   readonly member: QueueMember;
   readonly joined: Promise<void>;
   timer?: TimerHandle;
@@ -152,6 +153,13 @@ export class JobTakes {
     const topic = image().topicsById.get(at.topicId as Uuid)?.name;
     if (given.case === 'renew' && topic !== undefined)
       this.#holds({ caller, group, member }, topic);
+  }
+
+  /** Returns the warnings about a queue's settings, given the topics that clients of this broker take jobs from. */
+  warnings(group: string): string[] {
+    let topicCount = 0;
+    for (const one of this.#memberships.values()) if (one.group === group) topicCount++;
+    return this.#deps.queueSettings.warnings(group, topicCount);
   }
 
   stop(): void {
@@ -267,7 +275,11 @@ export class JobTakes {
     let membership = this.#memberships.get(key);
     if (membership === undefined) {
       const member = new QueueMember({ caller, admit }, wanted, this.#newName(caller), this.#deps);
-      membership = { member, joined: member.join().then((index) => this.#spread(index ?? 0)) };
+      membership = {
+        group,
+        member,
+        joined: member.join().then((index) => this.#spread(index ?? 0)),
+      };
       this.#memberships.set(key, membership);
       membership.joined.catch(() => this.#leave(key));
     }

@@ -19,6 +19,8 @@ export interface JoinRequest {
 export interface Joined {
   /** A broker knows the worker's queue settings once it has applied the metadata log up to this index. */
   readonly metadataIndex: number;
+  readonly settings: readonly Readonly<Record<'name' | 'value' | 'defaultValue', string>>[];
+  readonly warnings: readonly string[];
 }
 
 export class JoinStream implements QueueStream<JoinRequest> {
@@ -57,8 +59,12 @@ export class JoinStream implements QueueStream<JoinRequest> {
   }
 
   #answer(metadataIndex: number | undefined): void {
-    if (metadataIndex === undefined) return;
-    const hasRoom = this.#call.stream.send({ metadataIndex });
+    if (metadataIndex === undefined || this.#member === undefined) return;
+    const { warnings } = this.#member;
+    const settings = this.#member
+      .newSettings()
+      .map(({ name, value, inherited }) => ({ name, value, defaultValue: inherited.value }));
+    const hasRoom = this.#call.stream.send({ metadataIndex, settings, warnings });
     this.#waitingIndex = hasRoom ? undefined : metadataIndex;
     if (!hasRoom) return;
     this.#timer = this.#deps.timers.after(REPEAT_MS, () => this.#answer(metadataIndex));

@@ -146,16 +146,17 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     const holder = { group: open.group, member: open.holder };
     this.#holders.connect(holder, this.#call, open.resumes);
     this.#holder = holder;
-    const owner = this.#feedOwner(holder, open.receiveBytesMax || EARLIER_RPC_MESSAGE_BYTES_MAX);
+    const owner = this.#feedOwner(holder, open);
     this.#feeds = open.topics.map((name, index) => new TopicFeed(name, index, owner, this.#deps));
     return holder;
   }
 
-  #feedOwner(holder: ShareMember, receiveBytesMax: number): FeedOwner {
+  #feedOwner(holder: ShareMember, open: OpenLeaderWork): FeedOwner {
     return {
       caller: this.#call.caller,
       holder,
-      receiveBytesMax,
+      receiveBytesMax: open.receiveBytesMax || EARLIER_RPC_MESSAGE_BYTES_MAX,
+      isPrioritized: open.prioritized === true,
       wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#isSilent,
       isOpen: () => this.#state !== 'ended' && !this.#isSilent,
       workerClockMs: () => this.#workerClockMs(),

@@ -6,6 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
 import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
@@ -26,6 +27,7 @@ import type { Access } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount, distinct } from '@relevo/services/core/request-limits';
 import type { PresentSettings, WholeValues } from '@relevo/services/core/setting-changes';
+import { ignoreApiError } from '../shares/share-admin.ts';
 import type { ShareIo, ShareStart } from '../shares/share-io.ts';
 import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
@@ -37,6 +39,7 @@ import {
 } from './queue-checks.ts';
 import type { QueueSettings } from './queue-settings.ts';
 
+const ORDERING = 'share.ordering';
 const PEEK_MAX = 1_000;
 /** The values reported for a partition that the group has not read, or that does not exist. */
 const NO_STATE = { startOffset: -1, leaderEpoch: -1, lag: -1 };
@@ -47,6 +50,7 @@ const UNKNOWN_TOPIC: Refusal = {
 
 export interface QueueAdminDeps extends ResetPlannerDeps {
   readonly access: Access;
+  readonly logger: Logger;
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
@@ -57,8 +61,13 @@ export interface QueuePartition extends SharePartitionDescription {
   readonly topic: string;
 }
 
+interface QueueSetting extends DescribedGroupSetting {
+  /** Why the value may not have the effect that its user expects. */
+  readonly warning: string | undefined;
+}
+
 export interface QueueDescription extends ShareGroupDescription {
-  readonly settings: readonly DescribedGroupSetting[];
+  readonly settings: readonly QueueSetting[];
   readonly partitions: readonly QueuePartition[];
 }
 
@@ -130,7 +139,12 @@ export class QueueAdmin {
       return { group, state: 'Empty', epoch: 0, members: [] } as const;
     });
     const settings = this.#access.allows(caller, 'describeSettings', 'group', group) ? all : [];
-    return { ...description, settings, partitions: await this.#visibleOffsets(caller, group) };
+    const partitions = await this.#visibleOffsets(caller, group);
+    return {
+      ...description,
+      settings: this.#withWarnings(group, settings, partitions),
+      partitions,
+    };
   }
 
   /** Returns the settings of a share group. The group need not exist. */
@@ -148,14 +162,18 @@ export class QueueAdmin {
     group: string,
     changeOf: (present: PresentSettings) => WholeValues,
     validateOnly = false,
-  ): Promise<readonly DescribedGroupSetting[]> {
+  ): Promise<readonly QueueSetting[]> {
     this.#access.check(caller, 'alterSettings', 'group', group);
     const { set, unset } = changeOf(await this.#settings.describe(group));
     authorizeDeadLetters(this.#access, caller, set);
+    let read: readonly QueuePartition[] | undefined = [];
     if (deadLetterTopicIn(set) !== '') {
-      const topics = (await this.#offsets(group)).map(({ topic }) => topic);
-      checkNotOwnTopic(set, topics);
-    }
+      read = await this.#offsets(group);
+      checkNotOwnTopic(
+        set,
+        read.map(({ topic }) => topic),
+      );
+    } else if (set.has(ORDERING)) read = await this.#offsets(group).catch(ignoreApiError);
     const change = { group, set, unset, validateOnly };
     const owner = deadLetterOwner(this.#access, caller);
     await this.#access.audited(
@@ -164,7 +182,10 @@ export class QueueAdmin {
       change,
       this.#settings.change({ ...change, owner }, caller),
     );
-    return this.#settings.known(group);
+    const settings = this.#withWarnings(group, this.#settings.known(group), read);
+    // Most Kafka clients hide the message of a successful change, so the broker logs it too.
+    for (const { warning } of settings) if (warning) this.#deps.logger.warn(warning, { group });
+    return settings;
   }
 
   /**
@@ -316,6 +337,19 @@ export class QueueAdmin {
         await this.#settings.change({ group, set: new Map(), unset: 'others' }, caller);
       return 'delete';
     });
+  }
+
+  /** `read` are the queue's partitions. If they are unknown, the queue is taken to have several topics. */
+  #withWarnings(
+    group: string,
+    settings: readonly DescribedGroupSetting[],
+    read: readonly QueuePartition[] | undefined,
+  ): QueueSetting[] {
+    const [warning] = this.#settings.warnings(group, read ? topicsOf(read).length : Infinity);
+    return settings.map((one) => ({
+      ...one,
+      warning: one.name === ORDERING ? warning : undefined,
+    }));
   }
 
   #sees(caller: Caller, topic: string): boolean {

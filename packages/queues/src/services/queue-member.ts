@@ -4,6 +4,7 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
+import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
 import { retrying } from '@relevo/node/coordinators/retries';
 import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
@@ -42,6 +43,7 @@ export class QueueMember {
   /** The latest heartbeat; undefined: none was sent. */
   #heartbeat: Promise<unknown> | undefined;
   #leaving: Promise<void> | undefined;
+  #reportedSettings: ShareSettings | undefined;
 
   constructor(call: Call, subscription: Subscription, memberId: string, deps: WorkerDeps) {
     this.#call = call;
@@ -81,6 +83,22 @@ export class QueueMember {
     this.#timer?.cancel();
     this.#leaving ??= this.#leave();
     return this.#leaving;
+  }
+
+  /** The settings of the queue that do not fit this worker's topics. */
+  get warnings(): string[] {
+    const { group, topics } = this.#subscription;
+    return this.#deps.queueSettings.warnings(group, new Set(topics).size);
+  }
+
+  /** Returns all settings of the queue if they have changed since the last call, and the worker may see them. */
+  newSettings(): readonly DescribedGroupSetting[] {
+    const { access, queueSettings } = this.#deps;
+    const { group } = this.#subscription;
+    if (this.#reportedSettings === queueSettings.of(group)) return [];
+    this.#reportedSettings = queueSettings.of(group);
+    const maySee = access.allows(this.#call.caller, 'describeSettings', 'group', group);
+    return maySee ? queueSettings.known(group) : [];
   }
 
   async #leave(): Promise<void> {

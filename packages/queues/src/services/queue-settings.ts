@@ -8,6 +8,7 @@ import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/group
 import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { ORDER_WARNING } from '@relevo/domain/queue-headers';
 import { shareDefaultsOf } from '@relevo/node/config/share-group-config';
 import type { ShareGroupConfig } from '@relevo/node/config/share-group-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
@@ -48,6 +49,11 @@ export class QueueSettings {
   /** The effective settings, as far as this broker knows. */
   of(group: string): ShareSettings {
     return shareSettingsOf(this.#deps.image(), group, this.#defaults);
+  }
+
+  /** Returns what to tell a user of a queue that reads `topicCount` topics. */
+  warnings(group: string, topicCount: number): string[] {
+    return topicCount > 1 && this.of(group).ordering === 'key' ? [ORDER_WARNING] : [];
   }
 
   async describe(group: string): Promise<readonly DescribedGroupSetting[]> {

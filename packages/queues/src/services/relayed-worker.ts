@@ -63,6 +63,7 @@ export interface WorkResponse {
   readonly outcomes: readonly JobOutcome[];
   /** Jobs whose locks were lost. */
   readonly lost: readonly JobOutcome[];
+  readonly warnings: readonly string[];
 }
 
 interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
@@ -115,6 +116,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   #lastJobBytes = Infinity;
   #member: QueueMember | undefined;
   #session: WorkSession | undefined;
+  #warnings: readonly string[] = [];
   #credit = 0;
   #nextId = 1;
   #unanswered = 0;
@@ -150,6 +152,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
 
   imageChanged(): void {
     this.#session?.leadersChanged();
+    if (this.#session !== undefined && !this.#isEnding) this.#warn();
   }
 
   async finish(): Promise<void> {
@@ -194,6 +197,15 @@ class RelayedWorker implements QueueStream<WorkRequest> {
       onFailed: this.#call.fail,
     });
     this.#session.leadersChanged();
+    this.#warn();
+  }
+
+  /** Sends the worker the warnings about the queue's settings that are new. */
+  #warn(): void {
+    const known = this.#warnings;
+    this.#warnings = this.#member?.warnings ?? [];
+    const warnings = this.#warnings.filter((text) => !known.includes(text));
+    if (warnings.length > 0) this.#call.stream.send({ jobs: [], outcomes: [], lost: [], warnings });
   }
 
   #leadersOf(topic: string): readonly PartitionLeader[] {
@@ -255,7 +267,12 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     for (;;) {
       const jobs = this.#takeJobs();
       if (jobs.length + this.#outcomes.length + this.#lost.length === 0) break;
-      const response = { jobs, outcomes: this.#outcomes.splice(0), lost: this.#lost.splice(0) };
+      const response = {
+        jobs,
+        outcomes: this.#outcomes.splice(0),
+        lost: this.#lost.splice(0),
+        warnings: [],
+      };
       if (!this.#call.stream.send(response)) this.#isBlocked = true;
       if (!this.#lacksRoom) this.#room.release();
     }

@@ -3,7 +3,6 @@
  * of the partitions' priority, reads them, and answers.
  */
 import type { TimerHandle } from '@relevo/base/ports';
-import { sizeOf } from '@relevo/coordination/shares/offset-ranges';
 import type { Grant } from '@relevo/coordination/shares/share-partition';
 import type {
   AcquireOutcome,
@@ -12,6 +11,8 @@ import type {
   AcquiredRecords,
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import { jobsIn } from '../rate/permits.ts';
+import type { Permits } from '../rate/permits.ts';
 import { NO_RECORDS } from './running-share.ts';
 import type { GrantedRecords, RunningShare, Waiter } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
@@ -48,6 +49,8 @@ export class Acquisition implements Waiter {
   #isWaiting = true;
   readonly #timers: TimerHandle[] = [];
   #hasLoadTimer = false;
+  /** Whether the queue's rate limit was consulted for this request. Until then, even an overdue request waits. */
+  #hasPolled = false;
 
   constructor(
     request: AcquireRequest,
@@ -69,12 +72,20 @@ export class Acquisition implements Waiter {
     this.#after(Math.min(this.request.maxWaitMs, WAIT_MAX_MS), () => (this.#isOverdue = true));
   }
 
-  attempt(): void {
+  get shares(): RunningShare[] {
+    return this.#isWaiting ? this.#sources.levels.flat().map(({ share }) => share) : [];
+  }
+
+  /** Tries to serve the request. A queue with a rate limit locks records only if `permits` are given. */
+  attempt(permits?: Permits): void {
     if (!this.#isWaiting) return;
-    const granted = this.#lock();
+    const throttle = this.#deps.rateLimits.throttleOf(this.request.group);
+    const granted = this.#lock(throttle && (permits?.unused ?? 0));
+    if (permits !== undefined) this.#hasPolled = true;
+    else if (throttle?.enter(this) && !this.#hasPolled) this.isDeferred = this.#waitsForLoads;
     if (granted.length > 0) {
       this.#stopWaiting();
-      void this.#deliver(granted);
+      void this.#deliver(granted, throttle && permits);
     } else if (this.#isOverdue && !this.isDeferred) this.cancel();
     else if (this.isDeferred && !this.#hasLoadTimer) {
       this.#hasLoadTimer = true;
@@ -95,11 +106,12 @@ export class Acquisition implements Waiter {
     this.#answer([]);
   }
 
-  #lock(): Granted[] {
-    const { member, isStrict } = this.request;
+  #lock(permitted = Infinity): Granted[] {
+    const { member } = this.request;
+    const isStrict = this.request.isStrict || permitted < Infinity;
     const { levels } = this.#sources;
     const granted: Granted[] = [];
-    let maxRecords = Math.max(1, this.request.maxRecords);
+    let maxRecords = Math.min(permitted, Math.max(1, this.request.maxRecords));
     this.isDeferred = false;
     for (const level of levels) {
       level.sort((a, b) => a.share.turn - b.share.turn);
@@ -114,7 +126,7 @@ export class Acquisition implements Waiter {
           share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
         }
         granted.push({ at, share, grant });
-        maxRecords -= grant.ranges.reduce((sum, range) => sum + sizeOf(range), 0);
+        maxRecords -= jobsIn(grant.ranges);
         if (maxRecords <= 0) return granted;
       }
       const holdsUp = this.#waitsForLoads && (this.#isOverdue || level !== levels.at(-1));
@@ -124,7 +136,8 @@ export class Acquisition implements Waiter {
     return granted;
   }
 
-  async #deliver(granted: readonly Granted[]): Promise<void> {
+  async #deliver(granted: readonly Granted[], permits: Permits | undefined): Promise<void> {
+    for (const { share, grant } of granted) permits?.use(share, grant.ranges);
     // Some records may be delivered only after the share coordinator has stored their state. Wait
     // for that before reading them from the log, so that they occupy no memory during the wait.
     const failures = await Promise.all(
@@ -141,9 +154,11 @@ export class Acquisition implements Waiter {
         bytes += records.plainBytes;
       }
     });
+    const isLate = permits !== undefined && this.#deps.clock.monotonicMs() > permits.expiresMs;
     const acquired = granted.flatMap(({ at, share, grant }, index): AcquiredRecords[] => {
       const { batches, plainBytes, endOffset, refusal } = found[index] ?? NO_RECORDS;
-      const ranges = share.deliver(grant, endOffset);
+      const ranges = share.deliver(grant, isLate ? 0 : endOffset);
+      permits?.settle(share, grant.ranges, ranges);
       this.#refuse(at, refusal);
       return ranges.length === 0 ? [] : [{ kind: 'acquired', at, batches, plainBytes, ranges }];
     });

@@ -17,6 +17,7 @@ import {
   offsetsOfCoordinators,
 } from '@relevo/node/coordinators/min-offset-sender';
 import { SHARE_SHARDS } from '@relevo/node/peers/calls/share-state';
+import { RateLimits } from '../rate/rate-limits.ts';
 import { BatchCache } from './batch-cache.ts';
 import { DeadLetterReminders } from './dead-letter-reminders.ts';
 import { DeadLetterTopics } from './dead-letter-topics.ts';
@@ -56,12 +57,17 @@ export function createShares(
 } {
   const { coordinators, minOffsets } = createCoordinators(config, nodeDeps);
   const defaults = shareDefaultsOf(config);
-  const deps: ShareDeps = {
+  const common = {
     ...nodeDeps,
     coordinators,
-    settingsOf: (group) => shareSettingsOf(nodeDeps.image(), group, defaults),
+    settingsOf: (group: string) => shareSettingsOf(nodeDeps.image(), group, defaults),
     graceMs: config['group.consumer.disconnect.grace.ms'],
     deliveryLease: new DeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
+  };
+  const rateLimits = new RateLimits(brokerId(config['node.id']), common);
+  const deps: ShareDeps = {
+    ...common,
+    rateLimits,
     cache: new BatchCache(),
     reads: new ReadTurns(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
@@ -86,7 +92,9 @@ export function createShares(
   const component: Component = {
     name: 'share partitions and their coordinators',
     start: () => minOffsets.start(),
+    routes: () => rateLimits.routes(),
     imageChanged: (delta) => {
+      rateLimits.imageChanged();
       coordinators.imageChanged(delta);
       reminders.schedule();
       for (const share of led.all) share.settingsChanged();
@@ -94,6 +102,7 @@ export function createShares(
     stop: () => {
       reminders.stop();
       led.stop();
+      rateLimits.stop();
       minOffsets.close();
       coordinators.stop();
     },

@@ -12,6 +12,7 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import { refusalByState } from '@relevo/controller/topic-state';
+import { choose } from '@relevo/coordination/shares/job-choice';
 import type { Demand } from '@relevo/coordination/shares/job-choice';
 import type { OpenedState, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
@@ -21,6 +22,7 @@ import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs
 import { isFenced, retrying } from '@relevo/node/coordinators/retries';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
 import type { LedPartition, LogQuery, Refusal } from '@relevo/replicas/partition-io';
+import { jobsIn } from '../rate/permits.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { JobReader } from './job-reader.ts';
 import { nowOf } from './share-deps.ts';
@@ -71,6 +73,8 @@ export class RunningShare {
    * priority, the one with the lowest value is asked first.
    */
   turn = 0;
+  /** When a worker last got jobs of this share partition under a rate limit. */
+  permittedMs: number = Number.MIN_SAFE_INTEGER;
   readonly #id: SharePartitionId & LogQuery;
   readonly #name: string;
   readonly #deps: ShareDeps;
@@ -175,6 +179,14 @@ export class RunningShare {
     return isInDoubt ? { ...grant, needsWrite: true } : grant;
   }
 
+  /** Returns how many records `acquire` would lock for a member now. */
+  countAvailable(member: string, maxRecords: number): number {
+    const led = this.#core.mayDeliver && this.#isOpenToMembers ? this.#led() : undefined;
+    if (led === undefined) return 0;
+    const demand = { member, maxRecords, isStrict: true, highWatermark: led.highWatermark };
+    return jobsIn(choose(this.#core.jobs, demand, rulesOf(this.#settings)).ranges);
+  }
+
   async recordsOf(grant: Grant, maxBytes: number, atLeastOne: boolean): Promise<GrantedRecords> {
     try {
       const { batches, ...rest } = await this.#reader.collect(grant.ranges, maxBytes, atLeastOne);
@@ -230,6 +242,7 @@ export class RunningShare {
       ? STORE_FULL
       : this.#core.acknowledge(member, acknowledgements, nowOf(this.#deps));
     if (refusal === undefined && needsWrite) {
+      this.#deps.rateLimits.throttleOf(this.#id.group)?.acknowledged(this, acknowledgements);
       this.#core.jobs.changed();
       this.#store.whenStored(done);
     }

@@ -200,7 +200,7 @@ function throwIfRefused(refusal: Refusal | undefined): void {
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
 }
 
-function ignoreApiError(error: unknown): undefined {
+export function ignoreApiError(error: unknown): undefined {
   if (!(error instanceof ApiError)) throw error;
   return undefined;
 }

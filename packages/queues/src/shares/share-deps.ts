@@ -9,6 +9,7 @@ import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
+import type { RateLimits } from '../rate/rate-limits.ts';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
@@ -33,6 +34,7 @@ export interface ShareDeps extends Pick<
    */
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
+  readonly rateLimits: RateLimits;
   readonly cache: BatchCache;
   readonly reads: ReadTurns;
   /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */

@@ -4,14 +4,25 @@ import { sorted } from '../model.ts';
 const HOUR_MS = 3_600_000;
 /** The worker postpones a job, and the producer schedules one. */
 const STATES = { finished: 'accepted', dead: 'failed', postponed: 'delayed', scheduled: 'delayed' };
+const RATE_LIMIT = 'share.rate.limit.max';
 const kindOf = (id: number) => Object.keys(STATES)[id % 4];
 
-/** A worker with finished, dead and delayed jobs. */
+/** A worker with finished, dead and delayed jobs, under a rate limit. */
 export function queue(): Application {
   const worked: number[] = [];
   const receipts = [];
+  let limit = '1000';
   return {
-    setUp: (site) => site.create(['jobs', 'dead-jobs']),
+    async setUp(site) {
+      await site.create(['jobs', 'dead-jobs']);
+      await site.admin.queues
+        .alter({ group: 'workers', set: { [RATE_LIMIT]: limit } })
+        .catch((error) => {
+          // The release before an upgrade may have no rate limits.
+          if (!error.message.includes('unknown group setting')) throw error;
+          limit = '0';
+        });
+    },
     async write(site, ids) {
       const timeOf = (id) =>
         kindOf(id) === 'scheduled' ? { deliverAt: Date.now() + HOUR_MS } : {};
@@ -39,9 +50,12 @@ export function queue(): Application {
         return `${id} ${state} ${String(result ?? '')}`;
       };
       const jobs = await Promise.all((await site.ids('jobs')).map(statusOf));
-      return { worked: sorted(worked), dead: await site.ids('dead-jobs'), jobs };
+      const { settings } = await site.admin.queues.describe('workers');
+      const stored = settings.find(({ name }) => name === RATE_LIMIT)?.value ?? '0';
+      return { limit: stored, worked: sorted(worked), dead: await site.ids('dead-jobs'), jobs };
     },
     expected: ({ delivered, kept }) => ({
+      limit,
       worked: delivered.filter((id) => kindOf(id) !== 'scheduled'),
       dead: kept.filter((id) => kindOf(id) === 'dead'),
       jobs: kept.map(

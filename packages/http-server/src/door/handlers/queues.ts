@@ -39,6 +39,7 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
           lockMs,
           ...shown(record, input),
         })),
+        ...warned(jobTakes.warnings(input.queue)),
       };
     },
     extendJob: ({ progress, ...job }, call) =>
@@ -93,9 +94,10 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       }
       return { jobs: jobs.map((job) => ({ ...jobOf(job), preview: previews.get(job.offset) })) };
     },
-    alterQueueSettings: async ({ queue, set, unset }, { caller }) => ({
-      settings: await queues.alter(caller, queue, () => ({ set: settingsIn(set), unset })),
-    }),
+    alterQueueSettings: async ({ queue, set, unset }, { caller }) => {
+      const settings = await queues.alter(caller, queue, () => ({ set: settingsIn(set), unset }));
+      return { settings, ...warned(settings.flatMap(({ warning }) => warning ?? [])) };
+    },
     deleteQueue: ({ queue }, { caller }) => queues.delete(caller, queue),
   };
 }
@@ -119,6 +121,9 @@ function previewOf(record: ApiRecord): Preview {
   const isCut = key !== record.key || value !== record.value;
   return { ...fields, key, value, isCut };
 }
+
+const warned = (warnings: string[]): { warnings?: string[] } =>
+  warnings.length > 0 ? { warnings } : {};
 
 const bytesOf = (text: string | undefined): Uint8Array | undefined =>
   text === undefined ? undefined : utf8Encode(text);

@@ -50,6 +50,8 @@ export interface AcquireRequest extends ShareMember {
   readonly isStrict: boolean;
   /** How long to wait if no records are available. It is not a deadline: slow disk reads can exceed it. */
   readonly maxWaitMs: number;
+  /** Under a rate limit, requests with a lower rank get records first, on all brokers. Default: 0. */
+  readonly rank?: number | undefined;
 }
 
 export interface AcquireOutcome {
@@ -155,6 +157,7 @@ export const PROXY_ACQUIRE: Call<
       maxBytes: number,
       isStrict: boolean,
       maxWaitMs: number,
+      rank: optional(number),
     }),
   }),
   response: object({
@@ -224,6 +227,7 @@ const open = object({
   resumes: boolean,
   metadataIndex: number,
   receiveBytesMax: number,
+  prioritized: optional(boolean),
 });
 const action = union(
   object({ case: oneOf('accept'), value: object({ result: optional(bytes) }) }),

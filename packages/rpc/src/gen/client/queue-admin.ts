@@ -306,6 +306,8 @@ export interface QueueSetting {
   readonly value: string;
   /** The value is not set on this queue. */
   readonly isDefault: boolean;
+  /** Why the value may not have the effect that its user expects. */
+  readonly warning: string | undefined;
 }
 
 /** Creates a QueueSetting. Missing fields get proto3's default. */
@@ -313,6 +315,7 @@ export const queueSetting = (init: Partial<QueueSetting> = {}): QueueSetting => 
   name: init.name ?? '',
   value: init.value ?? '',
   isDefault: init.isDefault ?? false,
+  warning: init.warning,
 });
 
 export const QueueSettingCodec: MessageCodec<QueueSetting> = messageCodec(
@@ -326,6 +329,7 @@ function sizeQueueSetting(message: QueueSetting, encoder: Encoder): number {
   if (message.name !== '') size += 1 + encoder.stringSize(message.name);
   if (message.value !== '') size += 1 + encoder.stringSize(message.value);
   if (message.isDefault) size += 1 + 1;
+  if (message.warning !== undefined) size += 1 + encoder.stringSize(message.warning);
   return size;
 }
 
@@ -342,12 +346,17 @@ function writeQueueSetting(message: QueueSetting, encoder: Encoder): void {
     encoder.byte(24);
     encoder.bool(message.isDefault);
   }
+  if (message.warning !== undefined) {
+    encoder.byte(34);
+    encoder.string(message.warning);
+  }
 }
 
 function readQueueSetting(decoder: Decoder, end: number): QueueSetting {
   let name: string = '';
   let value: string = '';
   let isDefault: boolean = false;
+  let warning: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -360,12 +369,15 @@ function readQueueSetting(decoder: Decoder, end: number): QueueSetting {
       case 24:
         isDefault = decoder.bool();
         break;
+      case 34:
+        warning = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, value, isDefault };
+  return { name, value, isDefault, warning };
 }
 
 export interface AlterQueueRequest {

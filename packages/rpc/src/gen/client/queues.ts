@@ -545,6 +545,10 @@ export interface WorkResponse {
   readonly outcomes: readonly JobOutcome[];
   /** Jobs whose locks were lost. Stop working on them: they go to other workers. */
   readonly lost: readonly JobOutcome[];
+  /**
+   * For the worker's log: settings of the queue that do not fit the subscription. Sent when they begin to apply.
+   */
+  readonly warnings: readonly string[];
 }
 
 /** Creates a WorkResponse. Missing fields get proto3's default. */
@@ -552,6 +556,7 @@ export const workResponse = (init: Partial<WorkResponse> = {}): WorkResponse => 
   jobs: init.jobs ?? [],
   outcomes: init.outcomes ?? [],
   lost: init.lost ?? [],
+  warnings: init.warnings ?? [],
 });
 
 export const WorkResponseCodec: MessageCodec<WorkResponse> = messageCodec(
@@ -568,6 +573,7 @@ function sizeWorkResponse(message: WorkResponse, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeJobOutcome(item, encoder));
   for (const item of message.lost)
     size += 1 + encoder.close(encoder.open(), sizeJobOutcome(item, encoder));
+  for (const item of message.warnings) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -587,12 +593,17 @@ function writeWorkResponse(message: WorkResponse, encoder: Encoder): void {
     encoder.nested();
     writeJobOutcome(item, encoder);
   }
+  for (const item of message.warnings) {
+    encoder.byte(34);
+    encoder.string(item);
+  }
 }
 
 function readWorkResponse(decoder: Decoder, end: number): WorkResponse {
   const jobs: QueueJob[] = [];
   const outcomes: JobOutcome[] = [];
   const lost: JobOutcome[] = [];
+  const warnings: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -605,12 +616,15 @@ function readWorkResponse(decoder: Decoder, end: number): WorkResponse {
       case 26:
         lost.push(readJobOutcome(decoder, decoder.end()));
         break;
+      case 34:
+        warnings.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { jobs, outcomes, lost };
+  return { jobs, outcomes, lost, warnings };
 }
 
 export interface QueueJob {
@@ -893,11 +907,21 @@ function readJoinQueueRequest(decoder: Decoder, end: number): JoinQueueRequest {
 export interface JoinQueueResponse {
   /** The metadata with this index has the settings of the subscription. */
   readonly metadataIndex: number;
+  /**
+   * All settings of the queue, in the first message and after a change. Empty if the worker may not describe them.
+   */
+  readonly settings: readonly JoinedSetting[];
+  /**
+   * For the worker's log: settings of the queue that do not fit the subscription. Repeated in every message.
+   */
+  readonly warnings: readonly string[];
 }
 
 /** Creates a JoinQueueResponse. Missing fields get proto3's default. */
 export const joinQueueResponse = (init: Partial<JoinQueueResponse> = {}): JoinQueueResponse => ({
   metadataIndex: init.metadataIndex ?? 0,
+  settings: init.settings ?? [],
+  warnings: init.warnings ?? [],
 });
 
 export const JoinQueueResponseCodec: MessageCodec<JoinQueueResponse> = messageCodec(
@@ -906,9 +930,12 @@ export const JoinQueueResponseCodec: MessageCodec<JoinQueueResponse> = messageCo
   readJoinQueueResponse,
 );
 
-function sizeJoinQueueResponse(message: JoinQueueResponse, _encoder: Encoder): number {
+function sizeJoinQueueResponse(message: JoinQueueResponse, encoder: Encoder): number {
   let size = 0;
   if (message.metadataIndex !== 0) size += 1 + uint64Size(message.metadataIndex);
+  for (const item of message.settings)
+    size += 1 + encoder.close(encoder.open(), sizeJoinedSetting(item, encoder));
+  for (const item of message.warnings) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -917,22 +944,106 @@ function writeJoinQueueResponse(message: JoinQueueResponse, encoder: Encoder): v
     encoder.byte(8);
     encoder.uint64(message.metadataIndex);
   }
+  for (const item of message.settings) {
+    encoder.byte(18);
+    encoder.nested();
+    writeJoinedSetting(item, encoder);
+  }
+  for (const item of message.warnings) {
+    encoder.byte(26);
+    encoder.string(item);
+  }
 }
 
 function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse {
   let metadataIndex: number = 0;
+  const settings: JoinedSetting[] = [];
+  const warnings: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 8:
         metadataIndex = decoder.uint64();
         break;
+      case 18:
+        settings.push(readJoinedSetting(decoder, decoder.end()));
+        break;
+      case 26:
+        warnings.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { metadataIndex };
+  return { metadataIndex, settings, warnings };
+}
+
+export interface JoinedSetting {
+  readonly name: string;
+  readonly value: string;
+  /** The value that applies if the setting is reset. */
+  readonly defaultValue: string;
+}
+
+/** Creates a JoinedSetting. Missing fields get proto3's default. */
+export const joinedSetting = (init: Partial<JoinedSetting> = {}): JoinedSetting => ({
+  name: init.name ?? '',
+  value: init.value ?? '',
+  defaultValue: init.defaultValue ?? '',
+});
+
+export const JoinedSettingCodec: MessageCodec<JoinedSetting> = messageCodec(
+  sizeJoinedSetting,
+  writeJoinedSetting,
+  readJoinedSetting,
+);
+
+function sizeJoinedSetting(message: JoinedSetting, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.value !== '') size += 1 + encoder.stringSize(message.value);
+  if (message.defaultValue !== '') size += 1 + encoder.stringSize(message.defaultValue);
+  return size;
+}
+
+function writeJoinedSetting(message: JoinedSetting, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.value !== '') {
+    encoder.byte(18);
+    encoder.string(message.value);
+  }
+  if (message.defaultValue !== '') {
+    encoder.byte(26);
+    encoder.string(message.defaultValue);
+  }
+}
+
+function readJoinedSetting(decoder: Decoder, end: number): JoinedSetting {
+  let name: string = '';
+  let value: string = '';
+  let defaultValue: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        value = decoder.string();
+        break;
+      case 26:
+        defaultValue = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, value, defaultValue };
 }
 
 /**
@@ -1064,6 +1175,10 @@ export interface OpenLeaderWork {
    * fails with MESSAGE_TOO_LARGE, and the job is left to other workers. 0: 16 MiB.
    */
   readonly receiveBytesMax: number;
+  /**
+   * As in the subscription. Under a rate limit, the jobs of earlier topics are then sent first.
+   */
+  readonly prioritized: boolean | undefined;
 }
 
 /** Creates a OpenLeaderWork. Missing fields get proto3's default. */
@@ -1074,6 +1189,7 @@ export const openLeaderWork = (init: Partial<OpenLeaderWork> = {}): OpenLeaderWo
   resumes: init.resumes ?? false,
   metadataIndex: init.metadataIndex ?? 0,
   receiveBytesMax: init.receiveBytesMax ?? 0,
+  prioritized: init.prioritized,
 });
 
 export const OpenLeaderWorkCodec: MessageCodec<OpenLeaderWork> = messageCodec(
@@ -1090,6 +1206,7 @@ function sizeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): number {
   if (message.resumes) size += 1 + 1;
   if (message.metadataIndex !== 0) size += 1 + uint64Size(message.metadataIndex);
   if (message.receiveBytesMax !== 0) size += 1 + uint32Size(message.receiveBytesMax);
+  if (message.prioritized !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -1118,6 +1235,10 @@ function writeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): void {
     encoder.byte(48);
     encoder.uint32(message.receiveBytesMax);
   }
+  if (message.prioritized !== undefined) {
+    encoder.byte(120);
+    encoder.bool(message.prioritized);
+  }
 }
 
 function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
@@ -1127,6 +1248,7 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
   let resumes: boolean = false;
   let metadataIndex: number = 0;
   let receiveBytesMax: number = 0;
+  let prioritized: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1148,12 +1270,15 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
       case 48:
         receiveBytesMax = decoder.uint32();
         break;
+      case 120:
+        prioritized = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topics, holder, resumes, metadataIndex, receiveBytesMax };
+  return { group, topics, holder, resumes, metadataIndex, receiveBytesMax, prioritized };
 }
 
 export interface TopicCredit {

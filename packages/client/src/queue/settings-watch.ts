@@ -1,0 +1,58 @@
+/** Warns when the stored settings of a queue are not what a worker's code implies, or do not fit its topics. */
+import type { Logger } from '@relevo/base/ports';
+import { ORDER_WARNING } from '@relevo/domain/queue-headers';
+import type { JoinQueueResponse } from '@relevo/rpc/gen/client/queues';
+import type { WorkerSettings } from './queue-options.ts';
+
+/** The settings for which a joining worker stores another value than the broker's default. */
+const WORKER_DEFAULTS: Readonly<Record<string, string>> = {
+  'share.auto.offset.reset': 'earliest',
+  'share.isolation.level': 'read_committed',
+};
+
+export class SettingsWatch {
+  readonly #logger: Logger;
+  #stored: JoinQueueResponse['settings'] = [];
+  #warnings: readonly string[] = [];
+  #differences = '';
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  /** Takes note of a message on the worker's `Join` stream, and logs the warnings that are new. */
+  heard(worker: WorkerSettings, answer: Omit<JoinQueueResponse, 'metadataIndex'>): void {
+    const { group, topics, settings } = worker;
+    if (answer.settings.length > 0) this.#stored = answer.settings;
+    // Older brokers send no warnings, so the worker's own options are checked here too.
+    const isMixed = settings.get('share.ordering') === 'key' && topics.length > 1;
+    const warnings = new Set([...answer.warnings, ...(isMixed ? [ORDER_WARNING] : [])]);
+    for (const text of warnings)
+      if (!this.#warnings.includes(text)) this.#logger.warn(text, { group, topics: [...topics] });
+    this.#warnings = [...warnings];
+  }
+
+  /** Logs how the stored settings differ from the worker's options, unless that is logged already. */
+  compare({ group, settings, optionNames }: WorkerSettings): void {
+    const found = this.#stored.flatMap(({ name, value, defaultValue }) => {
+      const implied = settings.get(name) ?? WORKER_DEFAULTS[name] ?? defaultValue;
+      const option = optionNames.get(name);
+      if (option === undefined || value === implied) return [];
+      return {
+        text: `${option} (${name}) is ${value || 'none'}, not ${implied || 'none'}`,
+        flag: implied === defaultValue ? `--unset ${name}` : `--config ${name}=${implied}`,
+      };
+    });
+    const differences = found.map(({ text }) => text).join('; ');
+    if (differences !== '' && differences !== this.#differences) {
+      const flags = found.map(({ flag }) => flag).join(' ');
+      const name = /^[\w.-]+$/.test(group) ? group : 'QUEUE';
+      this.#logger.warn("the queue's stored settings apply, and differ from this worker's code", {
+        group,
+        differences,
+        do: `put the stored values into the code, or reset them: relevo queue alter ${name} ${flags}`,
+      });
+    }
+    this.#differences = differences;
+  }
+}

@@ -1,0 +1,168 @@
+/**
+ * A partition leader's side of one queue's rate limit. Workers' requests for jobs wait here, while
+ * the broker polls the share coordinator for permits. It asks only for jobs that are available and
+ * that a worker waits for, uses the permits at once, and gives the rest back with the next poll.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { TimerHandle } from '@relevo/base/ports';
+import { jobsPerMsOf } from '@relevo/controller/group-config';
+import { POLL_MAX_MS, POLL_MIN_MS, capacityOf } from '@relevo/coordination/shares/permit-bucket';
+import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
+import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
+import type { AcquireRequest } from '@relevo/node/peers/calls/queues';
+import type { ShareDeps } from '../shares/share-deps.ts';
+import { Permits } from './permits.ts';
+
+const RETRY_MS = 50;
+/** One warning is logged for this many consecutive polls that fail. */
+const FAILURES_PER_WARNING = 100;
+
+export interface ThrottleDeps extends Pick<
+  ShareDeps,
+  'clock' | 'timers' | 'logger' | 'settingsOf'
+> {
+  readonly poll: (request: Omit<PermitPoll, 'broker'>) => Promise<PermitAnswer>;
+}
+
+interface ThrottledShare {
+  /** When a worker last got jobs of this share partition under a rate limit. */
+  permittedMs: number;
+  countAvailable(member: string, maxRecords: number): number;
+}
+
+/** A worker's request for jobs that needs permits. */
+interface Applicant {
+  readonly request: AcquireRequest;
+  /** The share partitions that the request waits for; none once it is answered. */
+  readonly shares: readonly ThrottledShare[];
+  /** Called after each poll, also if no permits are left. */
+  attempt(permits: Permits): void;
+}
+
+export class Throttle {
+  readonly #group: string;
+  readonly #deps: ThrottleDeps;
+  readonly #onIdle: () => void;
+  readonly #applicants = new Set<Applicant>();
+  #newest = new Permits('', 0, 0);
+  /** Starts the next poll. Undefined while a poll is under way. */
+  #timer: TimerHandle | undefined;
+  #earliestPollMs = -Infinity;
+  /** Whether the coordinator's view of this broker's demand is outdated. */
+  #hasNews = false;
+  #failures = 0;
+  #isStopped = false;
+
+  constructor(group: string, deps: ThrottleDeps, onIdle: () => void) {
+    this.#group = group;
+    this.#deps = deps;
+    this.#onIdle = onIdle;
+    this.#after(POLL_MAX_MS, onIdle);
+  }
+
+  /** Makes a request wait for permits. Returns false if there are no jobs for it anyway. */
+  enter(applicant: Applicant): boolean {
+    if (this.#applicants.has(applicant)) return true;
+    if (sharesWithJobs(applicant).length === 0) return false;
+    this.#applicants.add(applicant);
+    this.#pollSoon();
+    return true;
+  }
+
+  acknowledged(share: ThrottledShare, acknowledgements: readonly Acknowledgement[]): void {
+    for (const jobs of acknowledgements)
+      if (jobs.type === 'giveBack') this.#newest.giveBack(share, jobs);
+    if (this.#newest.unused > 0) this.#pollSoon();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #pollSoon(): void {
+    if (this.#hasNews) return;
+    this.#hasNews = true;
+    if (this.#timer === undefined) return;
+    this.#after(this.#earliestPollMs - this.#deps.clock.monotonicMs(), () => void this.#poll());
+  }
+
+  async #poll(): Promise<void> {
+    const { clock, poll } = this.#deps;
+    this.#timer = undefined;
+    this.#hasNews = false;
+    const line = this.#line();
+    const { unused, id: unusedId } = this.#newest;
+    this.#newest.unused = 0;
+    const polledMs = clock.monotonicMs();
+    const request = { group: this.#group, wanted: this.#wantedBy(line), unused, unusedId };
+    const { id, count, waitMs } = await poll(request).then(this.#answered, this.#failed);
+    const permits = new Permits(id, count, polledMs);
+    if (count > 0) this.#newest = permits;
+    // A request that has arrived during the poll may use its permits, but is not turned away by it.
+    for (const each of count > 0 ? this.#line() : []) if (permits.unused > 0) each.attempt(permits);
+    for (const each of line) each.attempt(permits);
+    const pauseMs = Math.min(waitMs, POLL_MIN_MS);
+    this.#earliestPollMs = clock.monotonicMs() + pauseMs;
+    if (this.#hasNews) this.#after(pauseMs, () => void this.#poll());
+    else if (line.length === 0) this.#after(POLL_MAX_MS, this.#onIdle);
+    else this.#after(count > 0 ? POLL_MIN_MS : waitMs, () => void this.#poll());
+  }
+
+  /** Drops the requests without jobs, and sorts the others: by priority, then by whose partitions have waited longest. */
+  #line(): Applicant[] {
+    const places = [...this.#applicants].flatMap((applicant) => {
+      const sinceMs = Math.min(...sharesWithJobs(applicant).map((share) => share.permittedMs));
+      if (sinceMs < Infinity) return { applicant, sinceMs, rank: applicant.request.rank ?? 0 };
+      this.#applicants.delete(applicant);
+      applicant.attempt(new Permits('', 0, 0));
+      return [];
+    });
+    places.sort((a, b) => a.rank - b.rank || a.sinceMs - b.sinceMs);
+    return places.map(({ applicant }) => applicant);
+  }
+
+  /** Counts the jobs that could be sent now, for each priority. A job that several workers wait for counts once. */
+  #wantedBy(line: readonly Applicant[]): number[] {
+    const wanted: number[] = [];
+    const counted = new Map<ThrottledShare, number>();
+    // One more than the bucket holds, so that the coordinator can tell that jobs remain.
+    let left = Math.floor(capacityOf(jobsPerMsOf(this.#deps.settingsOf(this.#group)))) + 1;
+    for (const { request, shares } of line) {
+      const { member, maxRecords, rank = 0 } = request;
+      const most = Math.min(left, Math.max(1, maxRecords));
+      let jobs = 0;
+      for (const share of shares) {
+        if (jobs === most) break;
+        const before = counted.get(share) ?? 0;
+        const after = Math.max(before, share.countAvailable(member, before + most - jobs));
+        counted.set(share, after);
+        jobs += after - before;
+      }
+      wanted[rank] = (wanted[rank] ?? 0) + jobs;
+      left -= jobs;
+    }
+    return Array.from(wanted, (_, rank) => wanted[rank] ?? 0);
+  }
+
+  readonly #answered = (answer: PermitAnswer): PermitAnswer => {
+    this.#failures = 0;
+    return answer;
+  };
+
+  readonly #failed = (error: unknown): PermitAnswer => {
+    if (!(error instanceof ApiError)) throw error;
+    const level = ++this.#failures % FAILURES_PER_WARNING === 0 ? 'warn' : 'debug';
+    const fields = { group: this.#group, why: error.message };
+    this.#deps.logger[level]('a queue with a rate limit gets no permits, still trying', fields);
+    return { id: '', count: 0, waitMs: RETRY_MS };
+  };
+
+  #after(delayMs: number, action: () => void): void {
+    this.#timer?.cancel();
+    if (!this.#isStopped) this.#timer = this.#deps.timers.after(Math.max(0, delayMs), action);
+  }
+}
+
+const sharesWithJobs = ({ shares, request }: Applicant): ThrottledShare[] =>
+  shares.filter((share) => share.countAvailable(request.member, 1) > 0);
