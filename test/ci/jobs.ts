@@ -160,6 +160,7 @@ const FULL: readonly Job[] = [
   simulate('two-sites', [150, 0.8], '--profile sites --minutes 2 --from $FRESH_SEED'),
   simulate('new-addresses', [80, 0.8], '--profile addresses --minutes 1 --from $FRESH_SEED'),
   simulate('planned-restarts', [50, 0.8], '--scenario planned-restarts --minutes 0.5 --from $FRESH_SEED'),
+  simulate('rate-limit', [50, 0.8], '--scenario rate-limit --minutes 0.5 --from $FRESH_SEED'),
   simulate('degraded-brokers', [50, 0.8], '--scenario degraded-brokers --minutes 0.5 --from $FRESH_SEED'),
   simulate('record-ids', [40, 0.8], '--scenario record-ids --minutes 0.5 --from $FRESH_SEED'),
   simulate('lost-quorum', [70, 0.8], '--scenario lost-quorum --minutes 1 --from $FRESH_SEED'),

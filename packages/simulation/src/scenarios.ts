@@ -28,6 +28,7 @@ import { producerBudgetRun } from './scenarios/producer-budget.ts';
 import { queuesRun } from './scenarios/queues.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { recordIdsRun } from './scenarios/record-ids.ts';
+import { rateLimitRun } from './scenarios/rate-limit.ts';
 import { REPLACEMENTS, replacedLeadersRun } from './scenarios/replaced-leaders.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
@@ -75,6 +76,7 @@ export type ScenarioName =
   | 'queues'
   | 'quiet-damage'
   | 'record-ids'
+  | 'rate-limit'
   | 'replaced-leaders'
   | 'slow-groups'
   | 'stale-reads'
@@ -115,6 +117,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   queues: queuesRun,
   'quiet-damage': quietDamageRun,
   'record-ids': recordIdsRun,
+  'rate-limit': rateLimitRun,
   'replaced-leaders': replacedLeadersRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,

@@ -1,0 +1,153 @@
+/**
+ * Workers of three protocols work off a backlog under a rate limit, while brokers and workers fail
+ * and wall clocks are hours apart. No window of time may hold more jobs than the rate plus the burst
+ * (invariant S5). After the faults, the queue must reach its rate again.
+ */
+import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { report } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { Faults } from '../faults/aimed-faults.ts';
+import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
+import { recordLeader } from '../workloads/queues/leader-recorder.ts';
+import type { LeaderEvent } from '../workloads/queues/queue-history.ts';
+import { JOBS, QUEUE } from '../workloads/queues/queue-stage.ts';
+import type { QueueActor, QueueStage } from '../workloads/queues/queue-stage.ts';
+import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
+import { workOnRelay } from '../workloads/queues/relay-worker.ts';
+import { bootActor, connectSdk, pause, stageOf, untilDone } from '../workloads/stage.ts';
+import { connectClient } from '../workloads/workload.ts';
+import type { Prng } from '../world/prng.ts';
+import { bootCluster, staged } from './staged.ts';
+
+/** The stated burst is one job plus the jobs of this time: when leaders send them, and when handlers start. */
+const [SENT_BURST_MS, STARTED_BURST_MS] = [800, 1_000];
+const HOUR_MS = 3_600_000;
+
+export const rateLimitRun: Scenario = staged(async (world) => {
+  const prng = world.prng.split('rate limit');
+  const gapMs = prng.pick([50, 250, 1_000, 3_000]);
+  const cluster = bootCluster(world, () => ({
+    ...QUEUE_SETTINGS,
+    'log.roll.ms': String(24 * HOUR_MS),
+  }));
+  const isOrdered = prng.chance(0.5);
+  const stage: QueueStage = {
+    ...stageOf(world, cluster.addresses),
+    topics: [JOBS, 'jobs_other'],
+    rules: { attempts: 5, lockMs: 1_000, locksMax: 2_000, backoffMs: 0, isOrdered, clockJumpMs: 0 },
+    history: { sent: [], received: [], acknowledgements: [], atLeaders: [], results: new Map() },
+  };
+  cluster.watchBrokers((parts) => recordLeader(stage, parts));
+  const startedMs: number[] = [];
+  // A frozen or cut link holds jobs up on their way to the handlers, which the burst does not cover.
+  const hasOnlyKills = prng.chance(0.4);
+  const check = (): string[] => [
+    ...excess('sent', sentMs(stage), gapMs, SENT_BURST_MS),
+    ...(hasOnlyKills ? excess('started', startedMs, gapMs, STARTED_BURST_MS) : []),
+  ];
+  const untilHealthy = (): Promise<void> => untilDone(stage, 200, () => cluster.unhealthy(), check);
+  await untilHealthy();
+  await createBacklog(stage, gapMs);
+  for (const id of cluster.ids)
+    cluster.process(id).clock.wallOffsetMs += prng.between(0, 3 * HOUR_MS);
+  const bootSdk = (name: string): void =>
+    bootActor({ stage, name, prng }, (actor) => work(actor, startedMs));
+  bootSdk('sdk');
+  if (prng.chance(0.3)) bootSdk('other');
+  else bootActor({ stage, name: 'other', prng }, prng.pick([workWithKafka, workOnRelay]));
+
+  const faults = new Faults(cluster);
+  for (let round = prng.integer(1, 2); round > 0; round--) {
+    await world.sleep(prng.between(300, 1_200));
+    const coordinator = await faults.aim({
+      'the state of the queue is written': ({ partition }) =>
+        partition.startsWith(SHARE_STATE_TOPIC),
+    });
+    const victim = prng.chance(0.6) ? coordinator : prng.pick(cluster.ids);
+    await Promise.all([
+      hasOnlyKills ? kill(cluster, victim, prng) : faults.hurtBroker(victim),
+      faults.jumpClock(prng.pick(cluster.ids), HOUR_MS),
+      ...(!hasOnlyKills && prng.chance(0.3)
+        ? [faults.hurtClient('sdk', () => bootSdk('sdk'))]
+        : []),
+    ]);
+    await untilHealthy();
+  }
+
+  stage.phase = 'ending';
+  const [healedMs, gaps] = [world.nowMs, Math.ceil(1_500 / gapMs)];
+  const isAtRate = (): boolean => {
+    const times = sentMs(stage).filter((atMs) => atMs > healedMs);
+    return times.some(
+      (atMs, index) => (times[index + gaps] ?? Infinity) - atMs <= 1.05 * gaps * gapMs,
+    );
+  };
+  await untilDone(stage, 200, () => (isAtRate() ? [] : ['the queue stays below its rate']), check);
+  report(check());
+  world.tally.acknowledged += sentMs(stage).length;
+});
+
+async function createBacklog(
+  { world, brokers, topics, rules }: QueueStage,
+  gapMs: number,
+): Promise<void> {
+  const client = await connectClient(world, 'founder', brokers);
+  for (const topic of topics) {
+    await client.admin.createTopic({ topic, partitions: 2 });
+    const job = (_: unknown, n: number) => ({ topic, key: `k${n}`, value: 'job' });
+    await client.producer().send(Array.from({ length: 20 + 20_000 / gapMs }, job));
+  }
+  const set = {
+    'share.auto.offset.reset': 'earliest',
+    'share.record.lock.duration.ms': rules.lockMs,
+    'share.ordering': rules.isOrdered ? 'key' : 'none',
+    'share.rate.limit.max': 10,
+    'share.rate.limit.per.ms': 10 * gapMs,
+  };
+  await client.admin.queues.alter({ group: QUEUE, set });
+  await client.close();
+}
+
+async function work(actor: QueueActor, startedMs: number[]): Promise<void> {
+  const { prng, stage } = actor;
+  const client = await connectSdk(actor);
+  await client.queue({ group: QUEUE, topics: stage.topics, prioritized: prng.chance(0.5) }).run({
+    concurrency: prng.pick([1, 4, 50]),
+    handler: async () => {
+      startedMs.push(stage.world.nowMs);
+      if (stage.phase !== 'ending') await pause(actor, prng.pick([0, 0, 0, 10, 400]));
+    },
+  });
+}
+
+async function kill(cluster: CheckedCluster, id: number, prng: Prng): Promise<void> {
+  await cluster.process(id).kill({ unsynced: 'keep' });
+  await cluster.world.sleep(prng.between(50, 1_500));
+  cluster.boot(id);
+}
+
+/** When leaders have sent jobs, except for the jobs that workers have given back unstarted. */
+function sentMs({ history }: QueueStage): number[] {
+  const sent: (LeaderEvent & { readonly job: string })[] = [];
+  for (const event of history.atLeaders) {
+    if (event.action === 'deliver') sent.push(event);
+    if (event.action !== 'giveBack' || event.outcome === 'refused') continue;
+    const index = sent.findLastIndex(
+      ({ job, holder }) => job === event.job && holder === event.holder,
+    );
+    if (index >= 0) sent.splice(index, 1);
+  }
+  return sent.map(({ atMs }) => atMs);
+}
+
+/** Describes the first window of time with too many jobs, if there is one. */
+function excess(verb: string, times: readonly number[], gapMs: number, burstMs: number): string[] {
+  for (const [first, fromMs] of times.entries()) {
+    const more = times.slice(first).findIndex((atMs, n) => n * gapMs > atMs - fromMs + burstMs);
+    if (more < 0) continue;
+    const window = `from ${fromMs.toFixed(0)} to ${times[first + more]?.toFixed(0)} ms`;
+    return [`S5: ${more + 1} jobs were ${verb} ${window}, at a limit of one per ${gapMs} ms`];
+  }
+  return [];
+}
