@@ -36,7 +36,7 @@ afterAll(async () => {
 });
 
 test('the command line, HTTP and the Kafka protocol warn of ordering with several topics', async () => {
-  const api = clientOf({ brokers: [cluster.broker(0)] });
+  const api = clientOf({ brokers: [cluster.broker(1)] });
   const take = (topic: string) => api.ok('POST /v1/queues/ordered/take', { topic, waitMs: 10_000 });
   for (const topic of topics) expect(await take(topic)).not.toHaveProperty('warnings');
   expect.soft((await queueCommand('alter ordered -c share.ordering=key')).stderr).toEqual(ORDER);
@@ -47,7 +47,7 @@ test('the command line, HTTP and the Kafka protocol warn of ordering with severa
     .toEqual([ORDER]);
   await take('urgent');
   expect.soft((await take('normal')).warnings).toEqual([ORDER]);
-  const kafka = await KafkaConnection.open(cluster.broker(0).kafkaAddress);
+  const kafka = await KafkaConnection.open(cluster.broker(1).kafkaAddress);
   const configs = [{ name: 'share.ordering', value: 'key', configOperation: 0 }];
   const resources = [{ resourceType: 32, resourceName: 'ordered', configs }];
   const { responses } = await kafka.call(IncrementalAlterConfigsApi, {
