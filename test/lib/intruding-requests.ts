@@ -65,6 +65,7 @@ export function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
     'NewSchema.text': '["null","int"]',
     ...named(null, 'NewSchema.references', 'GetSchemaRequest.subject'),
     'GetSchemaRequest.id': 1,
+    'RecordWithId.id': 'once',
     compatibility: 'NONE',
   };
   const kafka = {
