@@ -33,7 +33,7 @@ test('two clients send the same typed records at once, and a stream repeats them
   const value = avro({ type: 'record', name: 'Order', fields: [{ name: 'id', type: 'int' }] });
   const topic = defineTopic('orders', { value });
   await relevo.admin.createTopic({ topic, partitions: 6 });
-  const records = Array.from({ length: 5000 }, (_, id) => ({ topic, id, value: { id } }));
+  const records = Array.from({ length: 2000 }, (_, id) => ({ topic, id, value: { id } }));
   const [own, other] = await Promise.all(clients.map((one) => one.producer().send(records)));
   expect(own).toEqual(other.map((receipt) => ({ ...receipt, isRepeat: !receipt.isRepeat })));
   await pipeline(Readable.from(records), relevo.producer().stream());

@@ -367,6 +367,7 @@ export class Accumulator {
     const idWriter = new IdWriter(writer, {
       ...this.#context,
       connections: this.#deps.connections,
+      busyPartitions: () => this.#idWriters.size,
       onBuffered: (bytes) => (this.#bufferedBytes += bytes),
       onEmpty: () => this.#idWriters.delete(writer),
     });

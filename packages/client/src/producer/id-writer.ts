@@ -57,6 +57,8 @@ interface Entry {
 
 interface IdWriterContext extends WriterContext {
   readonly connections: Connections;
+  /** The number of the producer's partitions that have unsettled records with ids. */
+  busyPartitions(): number;
   /** Called with the bytes by which the producer's buffer has grown. */
   onBuffered(bytes: number): void;
   /** Called when the last record has left. The writer must not be used again. */
@@ -160,13 +162,15 @@ export class IdWriter {
   #nextRound(): Entry[] {
     const round: Entry[] = [];
     const keyHashes = new Set<number>();
+    // The partitions share the limit of one call. With thousands of ids in flight, the calls would
+    // time out, and their retries would add to the brokers' work.
+    const lengthMax = Math.max(1, SEND_ONCE_RECORDS_MAX / this.#context.busyPartitions());
     let bytes = 0;
     for (let entry = this.#queue.peek(); entry !== undefined; entry = this.#queue.peek()) {
       const { id, key } = entry.record;
       if (id === '' && key !== undefined && keyHashes.has(murmur2(key))) break;
       bytes += entry.bytes;
-      if (round.length === SEND_ONCE_RECORDS_MAX || (round.length > 0 && bytes > ROUND_BYTES_MAX))
-        break;
+      if (round.length >= lengthMax || (round.length > 0 && bytes > ROUND_BYTES_MAX)) break;
       this.#queue.shift();
       if (!this.#entries.has(entry)) continue;
       if (id === '') this.#batch(entry);
