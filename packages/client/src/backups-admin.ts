@@ -180,7 +180,7 @@ export class BackupsAdmin {
     checkTopic(topic);
     // The client chooses the topic id, so that a retry after a lost answer succeeds.
     const topicId = uuidFromBytes(this.#ports.random.bytes(16));
-    const request = { point, topic, newName: text('as', as), topicId };
+    const request = { point, topic, newName: text('as', as), topicId, closedContexts: [] };
     const what = `restoring topic "${topic}"`;
     const restored = await this.#call(methods.restoreTopicAt, request, what, options);
     await this.#untilLoaded([restored], options);

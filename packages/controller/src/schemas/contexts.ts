@@ -13,7 +13,7 @@ import {
 } from '@relevo/domain/schema-contexts';
 import type { ClusterImage } from '../image.ts';
 import type { SchemasState } from '../parts/schemas.ts';
-import { schemasNamed, usesOf } from './lookups.ts';
+import { hasSubject, schemasNamed, subjectNames, usesOf } from './lookups.ts';
 
 type Topics = Pick<ClusterImage, 'topicsByName'>;
 
@@ -36,6 +36,33 @@ export function topicOfSubject(image: Topics, subject: string): string | undefin
     ? topic
     : undefined;
 }
+
+/**
+ * Returns the subjects that somebody must be able to read, to point `topic` at their context. Users
+ * of a topic may read `TOPIC-key` and `TOPIC-value` in its context. So those two are listed where
+ * they exist, and for each context in which `mayRead` accepts no subject.
+ */
+export function exposedSubjects(
+  state: SchemasState,
+  topic: string,
+  mayRead: (subject: string) => boolean,
+): string[] {
+  const subjects = subjectNames(state).filter((subject) => contextOf(subject) !== '');
+  const shared = new Set(subjects.filter((subject) => mayRead(subject)).map(contextOf));
+  return [...new Set(subjects.map(contextOf))]
+    .flatMap((context) => [`${context}${topic}-value`, `${context}${topic}-key`])
+    .filter((subject) => !shared.has(contextOf(subject)) || hasSubject(state, subject));
+}
+
+/** Returns the contexts in which `topic` would expose a subject that `mayRead` refuses. */
+export const closedContexts = (
+  state: SchemasState,
+  topic: string,
+  mayRead: (subject: string) => boolean,
+): Set<string> =>
+  new Set(
+    exposedSubjects(state, topic, mayRead).flatMap((one) => (mayRead(one) ? [] : contextOf(one))),
+  );
 
 /**
  * Returns the registry contexts (namespaces) in which `subject` has a version with this schema id

@@ -31,8 +31,10 @@ import {
 import { factorOfTopic, liveBrokers } from '@relevo/controller/topic-commands';
 import { timelineOf } from '@relevo/controller/topic-image';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
 import { branch } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
+import type { RestoreTopicAtRequest } from '@relevo/rpc/gen/client/backups';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -165,7 +167,7 @@ export async function restoreCluster(
 
 export async function restoreTopic(
   deps: ArchiveDeps,
-  request: Readonly<Record<'point' | 'topic' | 'newName' | 'topicId', string>>,
+  request: RestoreTopicAtRequest,
 ): Promise<RestoredTopic> {
   const image = deps.image();
   const scope = defined(image.archive, 'the archive of a restore');
@@ -181,6 +183,11 @@ export async function restoreTopic(
     if (topic.internal) {
       const message = `"${topic.name}" is an internal topic: it can only be restored with its cluster`;
       throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
+    }
+    const context = contextSetTo(topic.config.get(CONTEXT_SETTING)) ?? '';
+    if (!isRepeat && request.closedContexts.includes(context)) {
+      const message = `the copy keeps its schema context, which needs the right "read" on the subjects "${context}${target.name}-key" and "-value": ask an operator for it`;
+      throw new ApiError('SUBJECT_AUTHORIZATION_FAILED', message);
     }
     const backups = await partitionsOf(deps.objects, head);
     const statesId = source.topicsByName.get(TRANSACTIONS_TOPIC)?.id;

@@ -5,11 +5,13 @@
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import { closedContexts } from '@relevo/controller/schemas/contexts';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { ArchiveAdminClient, NO_STORE } from '@relevo/node/lifecycle/admin-archive';
 import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';
 import type { Caller } from './caller.ts';
+import { subjectsOpenTo } from './schema-rights.ts';
 import type { TopicUndoDeps } from './topic-undo.ts';
 
 export type BackupsDeps = Pick<TopicUndoDeps, 'access' | 'admin'> &
@@ -93,9 +95,9 @@ export class Backups {
 
   async restoreTopic(
     caller: Caller,
-    request: RequestOf<'restoreTopicAt'>,
+    request: Omit<RequestOf<'restoreTopicAt'>, 'closedContexts'>,
   ): AnswerOf<'restoreTopicAt'> {
-    const { access, admin, random } = this.#deps;
+    const { access, admin, random, image } = this.#deps;
     const { point, topic } = request;
     const newName = request.newName || topic;
     checkNameLength(topic);
@@ -103,6 +105,9 @@ export class Backups {
     admin.checkCreates(caller, newName);
     const topicId =
       request.topicId === '' ? uuidFromBytes(random.bytes(16)) : checkedUuid(request.topicId);
+    // Only the controller reads the topic's settings in the backup, so it compares the context.
+    const closed =
+      newName === topic ? [] : closedContexts(image(), newName, subjectsOpenTo(access, caller));
     const count = access.beginMutation(caller);
     const details = { point, name: topic, newName, topicId };
     const restoring = this.#controller
@@ -111,6 +116,7 @@ export class Backups {
         topic,
         newName,
         topicId,
+        closedContexts: [...closed],
       })
       .then((answer) => {
         details.point = answer.point;

@@ -1,7 +1,6 @@
 /** Stops clients from bypassing schema ACLs, for example by referencing a forbidden schema from their own. */
 import { CONTEXT_SETTING, contextOf, contextSetTo } from '@relevo/domain/schema-contexts';
-import { contextOfTopic } from '@relevo/controller/schemas/contexts';
-import { hasSubject, subjectNames } from '@relevo/controller/schemas/lookups';
+import { contextOfTopic, exposedSubjects } from '@relevo/controller/schemas/contexts';
 import type { Access, Known } from './access.ts';
 import type { Caller } from './caller.ts';
 
@@ -40,9 +39,6 @@ export function checkContextChoice(
 ): void {
   const context = contextSetTo(settings.get(CONTEXT_SETTING));
   if (!context || context === contextOfTopic(image(), topic)) return;
-  const present = subjectNames(image()).filter((subject) => contextOf(subject) === context);
-  const isForeign = present.length > 0 && !present.some(subjectsOpenTo(access, caller));
-  for (const subject of [`${context}${topic}-value`, `${context}${topic}-key`])
-    if (isForeign || hasSubject(image(), subject))
-      access.check(caller, 'readSchemas', 'subject', subject);
+  for (const subject of exposedSubjects(image(), topic, subjectsOpenTo(access, caller)))
+    if (contextOf(subject) === context) access.check(caller, 'readSchemas', 'subject', subject);
 }

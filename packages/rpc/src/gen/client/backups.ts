@@ -959,6 +959,10 @@ export interface RestoreTopicAtRequest {
   readonly newName: string;
   /** The id of the new topic, so that the call can be repeated. Empty: the broker chooses one. */
   readonly topicId: string;
+  /**
+   * Only between nodes; a client's value is ignored. The schema contexts that the caller may not give to the new topic.
+   */
+  readonly closedContexts: readonly string[];
 }
 
 /** Creates a RestoreTopicAtRequest. Missing fields get proto3's default. */
@@ -969,6 +973,7 @@ export const restoreTopicAtRequest = (
   topic: init.topic ?? '',
   newName: init.newName ?? '',
   topicId: init.topicId ?? '',
+  closedContexts: init.closedContexts ?? [],
 });
 
 export const RestoreTopicAtRequestCodec: MessageCodec<RestoreTopicAtRequest> = messageCodec(
@@ -983,6 +988,7 @@ function sizeRestoreTopicAtRequest(message: RestoreTopicAtRequest, encoder: Enco
   if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
   if (message.newName !== '') size += 1 + encoder.stringSize(message.newName);
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  for (const item of message.closedContexts) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -1003,6 +1009,10 @@ function writeRestoreTopicAtRequest(message: RestoreTopicAtRequest, encoder: Enc
     encoder.byte(34);
     encoder.string(message.topicId);
   }
+  for (const item of message.closedContexts) {
+    encoder.byte(42);
+    encoder.string(item);
+  }
 }
 
 function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicAtRequest {
@@ -1010,6 +1020,7 @@ function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicA
   let topic: string = '';
   let newName: string = '';
   let topicId: string = '';
+  const closedContexts: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1025,12 +1036,15 @@ function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicA
       case 34:
         topicId = decoder.string();
         break;
+      case 42:
+        closedContexts.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { point, topic, newName, topicId };
+  return { point, topic, newName, topicId, closedContexts };
 }
 
 export interface RestoredPointTopic {
