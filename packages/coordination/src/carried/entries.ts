@@ -111,6 +111,8 @@ export interface Adoption {
   readonly sparesTransactions: boolean;
   readonly wallMs: number;
   readonly selectsGroup: (group: string) => boolean;
+  /** Whether a topic exists in this cluster, and does not come from this mirror. */
+  readonly isOwnTopic: (topicId: string) => boolean;
   /** Reports a warning about `subject`, such as a group. Subjects with the same `text` are listed together. */
   readonly note: (text: string, subject: string) => void;
 }

@@ -32,6 +32,14 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
   for (const { rowId: name, ...message } of ofType(entries, 'message')) {
     const place = placeOf(message.partition, placement);
     if (place === undefined || message.offset >= place.end) continue;
+    const here = messages.rows.get(name);
+    if (here && adoption.isOwnTopic(splitKey(here.partition)[0])) {
+      adoption.note(
+        "these MQTT names keep the retained message of this cluster's own topics",
+        name,
+      );
+      continue;
+    }
     carried.add(name);
     yield messages.write(name, { ...message, partition: place.key });
   }

@@ -137,6 +137,9 @@ async function adoptHere(
       scope.groups.length === 0 ? ['*'] : scope.groups,
       scope.excludedGroups,
     ),
+    isOwnTopic: (id) =>
+      image().topicsById.has(uuid(id)) &&
+      image().mirroredTopics.get(uuid(id))?.mirror !== scope.mirror,
     note: (text, subject) => {
       if (findings.size < FINDINGS_MAX) findings.set(`${text} ${subject}`, { text, subject });
     },

@@ -71,18 +71,19 @@ export class Mapping {
    */
   nameOf(topic: string, record: ConsumedRecord): string | undefined {
     const key = keyOf(record) ?? '';
-    if (this.#carries(topic, key)) return key;
+    if (this.carries(topic, key)) return key;
     const below = `${topic}/${key}`;
-    if (key !== '' && this.#carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
+    if (key !== '' && this.carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
       return below;
-    return this.#carries(topic, topic) ? topic : undefined;
+    return this.carries(topic, topic) ? topic : undefined;
   }
 
   #ruleOf(name: string): MqttRule | undefined {
     return this.#rules.find(({ filter }) => covers(filter, name));
   }
 
-  #carries(topic: string, name: string): boolean {
+  /** Whether a record of `topic` may be delivered under this MQTT name. */
+  carries(topic: string, name: string): boolean {
     return (
       isMqttName(name) &&
       (topic === DEFAULT_TOPIC ||

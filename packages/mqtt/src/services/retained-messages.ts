@@ -126,7 +126,9 @@ export class RetainedMessages {
     const messages = page.messages.flatMap((stored) => {
       const topic = partitionAt(this.#deps.image(), stored.partition)?.topic;
       const record = unpackRecord(stored.bytes);
-      return topic === undefined ? [] : [messageIn(record, record.name, { ...stored, topic })];
+      // A mirror imports messages under the names that its source has mapped to the topic.
+      if (topic === undefined || !this.#deps.mapping.carries(topic, record.name)) return [];
+      return [messageIn(record, record.name, { ...stored, topic })];
     });
     return { messages, after: page.after };
   }
