@@ -173,7 +173,7 @@ const FULL: readonly Job[] = [
   withFreshSeeds(tests('doors', [115, 1.9], 'operations test/cluster/{http/,mqtt/,kafka/,limits/slow-readers,limits/large} test/cluster/clients/{foreign,wrong-port,waiting,codec}', { covers: [...BROKERS, ...CONSOLE] })),
   tests('applications', [135, 1.5], 'operations test/cluster/{streams,schemas/,connect/,clients/examples}', { needs: ['postgresql', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
   tests('security', [80, 0.8], 'operations test/cluster/security/'),
-  withFreshSeeds(tests('two-teams', [130, 1.2], 'operations,long test/cluster/teams/')),
+  withFreshSeeds(tests('two-teams', [160, 1.2], 'operations,long test/cluster/teams/')),
   tests('go-clients', [120, 1], 'interop test/interop/{go,sarama}', { needs: ['go'] }),
   tests('other-clients', [120, 1.7], 'interop test/interop/{aiokafka,kafka-python,kcat,platformatic}', { needs: ['python', 'apt'] }),
   tests('kafka-tools-mqtt', [60, 1.8], 'interop test/interop/{java-shares,kafka-tools,mqtt/}', { needs: [...CLIENTS, 'micromamba'] }),

@@ -17,17 +17,23 @@ import {
 import type { CallerFor, LocalAcls } from './broker-services.ts';
 import { callerOf, finding } from './copy-support.ts';
 import type { Findings, Link } from './link.ts';
-import { ownTopics } from './living-here.ts';
+import { coversTopic as covers, otherTeams, ownTopics } from './living-here.ts';
+import { denialsWithin, narrowingOf } from './narrowed-rules.ts';
+import type { NarrowedRulesDeps, Narrowing } from './narrowed-rules.ts';
 import { copiedBy, isPattern, offeredRules, ruleFinding, ruleText } from './offered-rules.ts';
-import type { OfferedRulesDeps } from './offered-rules.ts';
+import type { Offer } from './offered-rules.ts';
 import { SourceError } from './source/source.ts';
 
 const RULES_PER_CHANGE = 500;
 const USERS_SHOWN_MAX = 200;
 
-export interface AclCopyDeps extends OfferedRulesDeps {
+export interface AclCopyDeps extends NarrowedRulesDeps {
   readonly acls: LocalAcls;
   readonly callerFor: CallerFor;
+}
+
+interface SourceRules extends Offer {
+  readonly narrow: Narrowing;
 }
 
 export class AclCopy {
@@ -56,13 +62,18 @@ export class AclCopy {
   async preview(link: Link): Promise<string[]> {
     if (!link.options.acls) return [];
     const { rules, code } = await tryRules(link);
-    return code === 'NONE' ? this.#report(link, rules, this.#followed(link)) : [refusal(code)];
+    return code === 'NONE' ? this.#report(link, rules) : [refusal(code)];
   }
 
-  async #report(link: Link, rules: readonly Acl[], topics: Iterable<string>): Promise<string[]> {
+  async #report(
+    link: Link,
+    rules: readonly Acl[],
+    planned?: ReadonlySet<string>,
+  ): Promise<string[]> {
     const { image, acls } = this.#deps;
-    const offer = await offeredRules(this.#deps, link, rules);
-    const { changes, warnings, unselected } = plan(image(), acls, link, offer.rules, [...topics]);
+    const offer = await this.#offer(link, rules, planned);
+    const topics = [...(planned ?? this.#followed(link))];
+    const { changes, warnings, unselected } = plan(image(), acls, link, offer, topics);
     const isOfCluster = ({ type }: Acl): boolean => type === 'cluster';
     return [
       ...warnings,
@@ -85,6 +96,16 @@ export class AclCopy {
     ];
   }
 
+  async #offer(
+    link: Link,
+    listed: readonly Acl[],
+    planned?: ReadonlySet<string>,
+  ): Promise<SourceRules> {
+    const offer = await offeredRules(this.#deps.image, link, listed);
+    const others = await otherTeams(this.#deps.image(), link, planned);
+    return { ...offer, narrow: await narrowingOf(this.#deps, link, others, offer.rules) };
+  }
+
   #followed({ name }: Link): string[] {
     return topicsOfMirror(this.#deps.image(), name)
       .filter(followsSource)
@@ -101,8 +122,8 @@ export class AclCopy {
       );
     const { rules, code } = await readRules(link);
     if (code !== 'NONE') throw new SourceError(refusal(code));
-    const offer = await offeredRules(this.#deps, link, rules);
-    const current = (): Plan => plan(image(), acls, link, offer.rules, this.#followed(link));
+    const offer = await this.#offer(link, rules);
+    const current = (): Plan => plan(image(), acls, link, offer, this.#followed(link));
     const { changes, warnings } = current();
     for (let done = 0; done < changes.length; done += RULES_PER_CHANGE)
       await acls.alter(callerOf(link, this.#deps.callerFor), () =>
@@ -129,7 +150,7 @@ function plan(
   image: ClusterImage,
   acls: LocalAcls,
   link: Link,
-  rules: readonly Acl[],
+  { rules, narrow }: SourceRules,
   followed: readonly string[],
 ): Plan {
   if (followed.length === 0) return { changes: [], warnings: [], unselected: [] };
@@ -175,14 +196,15 @@ function plan(
     (rule) => !rule.deny && isPattern(rule) && isSelected(rule) && !isTooWide(rule),
   );
   const narrowed: Acl[] = [];
-  const wanted = rules.flatMap((rule) => {
-    if (rule.deny && !covers(rule, promoted) && grants.some((grant) => overlap(grant, rule)))
-      return rule;
-    if (!isSelected(rule)) return [];
+  const selected = rules.flatMap((rule) => {
+    const limitsGrant =
+      rule.deny && !covers(rule, promoted) && grants.some((grant) => overlap(grant, rule));
+    if (!limitsGrant && !isSelected(rule)) return [];
     if (!isTooWide(rule)) return rule;
     narrowed.push(rule);
-    return perTopic(rule, mirrored);
+    return [...perTopic(rule, mirrored), ...(limitsGrant ? denialsWithin(rule, grants) : [])];
   });
+  const { rules: wanted, warnings } = narrow(selected);
   const byKey = new Map(wanted.map((rule) => [aclKey(rule), rule]));
   const revoked = copied.filter((rule) => !byKey.has(aclKey(rule)));
   const absent = [...byKey].flatMap(([key, rule]) => (image.acls.has(key) ? [] : rule));
@@ -218,6 +240,7 @@ function plan(
       (rule) => !isSelected(rule) && !byKey.has(aclKey(rule)) && !image.acls.has(aclKey(rule)),
     ),
     warnings: [
+      ...warnings,
       ...ruleFinding(
         'these ACLs are not copied, because their user was deleted here; if the name means the same user again, grant them here',
         absent.filter(isOfDeleted),
@@ -254,9 +277,6 @@ const topicsOf = (rule: Acl, topics: ReadonlySet<string>): string[] =>
   rule.type === 'topic' ? [...topics].filter((name) => coversName(rule, name)) : [];
 const perTopic = (rule: Acl, topics: ReadonlySet<string>): Acl[] =>
   topicsOf(rule, topics).map((name) => ({ ...rule, name, prefixed: false }));
-const covers = (rule: Acl, topics: ReadonlySet<string>): boolean =>
-  rule.type === 'topic' &&
-  (isPattern(rule) ? topicsOf(rule, topics).length > 0 : topics.has(rule.name));
 const refusal = (code: string): string =>
   `the source does not show its ACLs (${code}): it needs an authorizer, and the mirror's user the right to describe the cluster; or leave out --acls`;
 

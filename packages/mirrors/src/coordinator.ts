@@ -40,11 +40,13 @@ import { describeAtSource } from './moments/ask-source.ts';
 import { MomentKeeper } from './moments/moment-keeper.ts';
 import type { MomentKeeperDeps } from './moments/moment-keeper.ts';
 import type { SchemaRounds } from './schema-rounds.ts';
-import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
+import { boundsOf, selectedTopics, whyUnusable } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
 import type { LocalState } from './state/adoptions.ts';
 import type { ClusterProgress } from './status.ts';
+import { settingsForCopies } from './topic-contexts.ts';
+import type { TopicContextsDeps } from './topic-contexts.ts';
 
 /**
  * These internal topics are first needed in a failover, and could not be created then if a broker
@@ -58,7 +60,11 @@ const PROMOTION_POLL_MS = 100;
 const PROBLEMS_MAX = 20;
 
 export interface CoordinatorDeps
-  extends Pick<Ports, 'clock' | 'random' | 'logger'>, RewinderDeps, MomentKeeperDeps {
+  extends
+    Pick<Ports, 'clock' | 'random' | 'logger'>,
+    RewinderDeps,
+    MomentKeeperDeps,
+    TopicContextsDeps {
   readonly image: () => ClusterImage;
   readonly changes: MetadataChanges;
   readonly groupOffsets: GroupOffsets;
@@ -189,7 +195,7 @@ export class Coordinator {
         followsSource(entry) && entry.sourceTopicId === id && before.topicsById.has(entry.topicId)
       );
     });
-    const settings = await settingsOf(source, followed);
+    const settings = await settingsForCopies(this.#deps, this.#link, followed);
     const described = await describeAtSource(source, followed);
     /**
      * Returns the source topic's timeline: an identifier that changes when a restore or failover

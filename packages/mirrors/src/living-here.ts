@@ -1,12 +1,18 @@
 /** Finds this cluster's own topics, subjects and groups. A mirror must not overwrite them or copy ACLs for them. */
 import { uuid } from '@relevo/base/ids';
+import { coversName } from '@relevo/base/rights';
+import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import { readOnlyTopic, topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { mirrorOf, subjectNames } from '@relevo/controller/schemas/lookups';
+import { subjectInTopic, topicOfSubject } from '@relevo/controller/schemas/contexts';
+import { hasSubject, mirrorOf, settingsOf, subjectNames } from '@relevo/controller/schemas/lookups';
 import { lastRestoreOf } from '@relevo/controller/topic-image';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import type { Entry } from '@relevo/coordination/carried/entries';
+import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
 import type { LocalGroups } from './broker-services.ts';
+import type { Link } from './link.ts';
+import { isPattern } from './offered-rules.ts';
 import type { LocalState } from './state/adoptions.ts';
 
 /** Share group settings that queue workers set by themselves. They do not mean that a user configured the group. */
@@ -32,26 +38,76 @@ export const ownTopics = (image: ClusterImage, mirror: string): string[] =>
  */
 export const ownSubjects = (image: ClusterImage, mirror: string): string[] => [
   ...subjectNames(image).filter((subject) => mirrorOf(image, subject) !== mirror),
-  ...ownTopics(image, mirror).flatMap(subjectsOfTopic),
+  ...ownTopics(image, mirror).flatMap((topic) => subjectsOfTopic(image, topic)),
 ];
 
-export const subjectsOfTopic = (topic: string): string[] => [`${topic}-key`, `${topic}-value`];
+export const subjectsOfTopic = (image: ClusterImage, topic: string): string[] =>
+  [`${topic}-key`, `${topic}-value`].flatMap((one) => [one, subjectInTopic(image, topic, one)]);
 
-/** Whether a group or queue reads a writable topic that does not come from this mirror. */
-export async function isOwnGroup(
+/** What belongs to the teams with which a mirror shares this cluster. A standby of a whole cluster has no such teams. */
+export interface OtherTeams {
+  /** The mirror's topics, including those that it is about to copy. */
+  readonly mirrored: ReadonlySet<string>;
+  /** All other topics, except saved records and what further mirrors are copying from the same source. */
+  readonly topics: ReadonlySet<string>;
+  /**
+   * The grants to join a group, transact or register schemas, of the principals that may use some of
+   * `topics` and none of `mirrored`. They show whose a name is, even while it is unused.
+   */
+  readonly grants: readonly Acl[];
+  /** Whether a subject exists, and is theirs. An operator hands it to the mirror with the mode IMPORT. */
+  readonly ownsSubject: (subject: string) => boolean;
+}
+
+export async function otherTeams(
+  image: ClusterImage,
+  { name: mirror, source }: Link,
+  planned: Iterable<string> = [],
+): Promise<OtherTeams> {
+  const sourceOf = (name = ''): string | undefined => image.mirrors.get(name)?.sourceClusterId;
+  const sourceId = sourceOf(mirror) ?? (await source.metadata([])).clusterId;
+  const [mirrored, topics] = [new Set(planned), new Set<string>()];
+  // A site that rejoins registered the source's subjects itself, when it was the active site.
+  let hasRejoined = false;
+  for (const { id, name, internal } of image.topicsByName.values()) {
+    const copy = readOnlyTopic(image, id);
+    if (copy?.mirror === mirror) hasRejoined ||= copy.cut?.timeline !== undefined;
+    else hasRejoined ||= mirrored.has(name);
+    if (mirrored.has(name) || image.mirroredTopics.get(id)?.mirror === mirror) mirrored.add(name);
+    else if (!internal && !name.startsWith(STRANDED_PREFIX) && sourceOf(copy?.mirror) !== sourceId)
+      topics.add(name);
+  }
+  const allowing = topics.size === 0 ? [] : [...image.acls.values()].filter(({ deny }) => !deny);
+  const usersOf = (names: ReadonlySet<string>): Set<string> =>
+    new Set(allowing.flatMap((rule) => (coversTopic(rule, names) ? rule.principal : [])));
+  const [theirUsers, ourUsers] = [usersOf(topics), usersOf(mirrored)];
+  const grants = allowing
+    .filter(({ principal }) => theirUsers.has(principal) && !ourUsers.has(principal))
+    .filter(({ type, action }) => ['all', type === 'group' ? 'read' : 'write'].includes(action))
+    .filter(({ name }) => name !== '*');
+  const writes = grants.filter(({ type }) => type === 'subject');
+  const ownsSubject = (subject: string): boolean => {
+    const [copier, topic = ''] = [mirrorOf(image, subject), topicOfSubject(image, subject)];
+    if (topics.size === 0 || !hasSubject(image, subject) || copier === mirror) return false;
+    if (mirrored.has(topic) || settingsOf(image, subject).mode === 'IMPORT') return false;
+    if (topics.has(topic) || writes.some((rule) => coversName(rule, subject))) return true;
+    return copier === '' && !hasRejoined;
+  };
+  return { mirrored, topics, grants, ownsSubject };
+}
+
+export const coversTopic = (rule: Acl, topics: ReadonlySet<string>): boolean =>
+  rule.type === 'topic' &&
+  (isPattern(rule) ? [...topics].some((name) => coversName(rule, name)) : topics.has(rule.name));
+
+/** The names of the topics that a group or queue reads in this cluster. */
+export async function topicsOfGroup(
   deps: LivingHereDeps & { readonly groups: LocalGroups },
-  mirror: string,
   group: string,
-): Promise<boolean> {
-  const { image, groups } = deps;
+): Promise<string[]> {
   const ofQueue = await topicsOfQueue(deps, group);
-  const offsets = ofQueue.length > 0 ? [] : await groups.committedOffsets(group);
-  return [
-    ...ofQueue,
-    ...offsets.flatMap(({ topic }) => image().topicsByName.get(topic) ?? []),
-  ].some(
-    ({ id }) => !readOnlyTopic(image(), id) && image().mirroredTopics.get(id)?.mirror !== mirror,
-  );
+  if (ofQueue.length > 0) return ofQueue.map(({ name }) => name);
+  return (await deps.groups.committedOffsets(group)).map(({ topic }) => topic);
 }
 
 /**

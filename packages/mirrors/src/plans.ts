@@ -26,6 +26,7 @@ import type { SourceSettings } from './source-topics.ts';
 import type { SourcePorts } from './source/connection.ts';
 import { SourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
+import { contextWarnings } from './topic-contexts.ts';
 
 const NAMES_SHOWN = 5;
 const SHORT_TOMBSTONES_MS = 3600_000;
@@ -139,6 +140,7 @@ async function planSurroundings(
     ...(await idlePatterns(link, all)),
     ...splitApplications(link, all, groups),
     ...found.flatMap((one) => one.warnings),
+    ...(await contextWarnings(deps, link, topics)),
     ...settingWarnings(theirs, deps.localSettings),
     ...(await openResourceWarnings(deps, link, theirs, { topic: [...names], group: groups })),
   ];
@@ -253,6 +255,8 @@ export async function planPromotion(
   const warnings = reports.flatMap((report) => [...report.problems, ...report.warnings]);
   warnings.push(...(await deps.groupOffsets.check(link, planned)).warnings);
   warnings.push(...(await deps.aclCopy.preview(link)).filter((one) => !warnings.includes(one)));
+  const sources = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
+  warnings.push(...(await contextWarnings(deps, link, sources)));
   if (isAll) warnings.push(...deletedCopies(deps, link, metadata));
   for (const { group, offsets, hasMembers } of groups) {
     if (earlier.get(group) !== JSON.stringify(offsets))

@@ -49,6 +49,7 @@ import type {
 } from './broker-services.ts';
 import { abridged, callerOf, finding } from './copy-support.ts';
 import type { Findings, Link } from './link.ts';
+import { otherTeams } from './living-here.ts';
 import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
@@ -94,6 +95,8 @@ interface Problem {
   readonly text: string;
   /** Whether the schema's id or version already means a different schema in this cluster. */
   readonly isClash: boolean;
+  /** Whether the subject is left unchanged because it is another team's. It is reread once it no longer is. */
+  readonly isKept?: boolean;
   /** The topic whose records would need the schema. It is absent if the problem is only a warning. */
   readonly topic?: string;
 }
@@ -116,7 +119,7 @@ export class SchemaCopy {
     const remote = await this.#atAnyUrl(link.name, link.registry, (get) =>
       readRegistry(get, () => true),
     );
-    const { warnings, blockers } = findingsOf(await this.#apply(link, remote, true), topics);
+    const { warnings, blockers } = findingsOf(await this.#apply(link, remote, topics), topics);
     const last = highest(remote.versions.map(({ id }) => id));
     const contexts = [...remote.defaults.keys()];
     const taken = [...this.#deps.image().schemas.values()]
@@ -208,15 +211,19 @@ export class SchemaCopy {
     for (const subject of subjects.keys())
       if (index?.has(subject) === false) subjects.delete(subject);
     const versionsOf = (subject: string): string => [...(index?.get(subject) ?? [])].join();
+    const { ownsSubject } = await otherTeams(this.#deps.image(), link);
     const due = new Set([
       ...[...(index?.keys() ?? [])].filter(
         (one) => subjects.get(one)?.versions !== versionsOf(one),
+      ),
+      ...[...subjects].flatMap(([one, { problems }]) =>
+        problems.some(({ isKept }) => isKept) && !ownsSubject(one) ? one : [],
       ),
       ...[...subjects.keys()].slice(0, isTurn ? SUBJECTS_PER_TURN : 0),
     ]);
     if (isTurn || due.size > 0 || index === undefined) {
       const remote = await readRegistry(get, (subject) => due.has(subject) || !index?.has(subject));
-      const problems = await this.#apply(link, remote, false);
+      const problems = await this.#apply(link, remote);
       for (const subject of [...due, ...remote.subjects.keys()]) {
         const own = problems.filter((one) => one.subject === subject);
         subjects.delete(subject);
@@ -237,17 +244,30 @@ export class SchemaCopy {
 
   /**
    * Copies the schemas of `remote`, and returns the problems. Each change is first made on a
-   * scratch copy of the metadata, so a dry run finds what the controller would refuse.
+   * scratch copy of the metadata, so a dry run finds what the controller would refuse. Giving
+   * `planned`, the topics that the mirror would have, makes it a dry run.
    */
-  async #apply(link: Link, remote: RemoteRegistry, isDry: boolean): Promise<Problem[]> {
+  async #apply(
+    link: Link,
+    remote: RemoteRegistry,
+    planned?: ReadonlySet<string>,
+  ): Promise<Problem[]> {
     const { freshness, image, schemaParser, threadBudget, random } = this.#deps;
     await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
     let state = image();
+    const { ownsSubject } = await otherTeams(state, link, planned);
+    const problems: Problem[] = [];
     const changes: [string, SubjectCopy][] = [];
     const plan = (subject: string, part: Partial<SubjectCopy>): void => {
       const value = { ...NO_CHANGE, ...part };
       const { records } = planSchemaChange(state, { subject, change: { case: 'copy', value } });
       if (records.length === 0) return;
+      // Two sources may share one registry, so a subject that some mirror is copying takes changes.
+      if (ownsSubject(subject) && !isFollowed(state, subject)) {
+        const text = `subject ${subject} is this cluster's own, so it gets no versions or settings from the source; if mirrored records need those, set its mode to IMPORT here`;
+        problems.push({ subject, isClash: false, isKept: true, text });
+        return;
+      }
       state = replay(state, records, state).image;
       changes.push([subject, value]);
     };
@@ -262,7 +282,6 @@ export class SchemaCopy {
           ID_GAP * (Math.ceil(floor / ID_GAP) + 1 + Math.floor(random.float() * ID_GAPS_MAX)),
         ),
       });
-    const problems: Problem[] = [];
     for (const one of remote.versions) {
       const { subject, version, deleted, id } = one;
       if (isLocalSubject(state, subject)) continue;
@@ -292,7 +311,7 @@ export class SchemaCopy {
         });
       }
     }
-    for (const [subject, value] of isDry ? [] : changes) await this.#commit(link, subject, value);
+    for (const [subject, value] of planned ? [] : changes) await this.#commit(link, subject, value);
     return problems;
   }
 
@@ -365,10 +384,7 @@ function changedSettings(
   subject: string,
 ): Map<string, string> {
   const changed = new Map<string, string>();
-  if (
-    !topicsOfMirror(state, mirrorOf(state, subject)).some(followsSource) &&
-    mirrorOf(state, subject) !== link.name
-  )
+  if (!isFollowed(state, subject) && mirrorOf(state, subject) !== link.name)
     changed.set(COPIED_BY, link.name);
   for (const name of ['compatibility', 'normalize'] as const) {
     const known: readonly string[] = SUBJECT_SETTINGS[name];
@@ -399,6 +415,9 @@ async function hasRegistry(
   );
   return results.some(({ configs }) => configs.length > 0);
 }
+
+const isFollowed = (state: ClusterImage, subject: string): boolean =>
+  topicsOfMirror(state, mirrorOf(state, subject)).some(followsSource);
 
 const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.max(a, b), 0);
 

@@ -34,6 +34,8 @@ export interface SourceSettings {
   readonly dropped: readonly string[];
   /** The source topic's tiered storage settings, as `name=value`. Empty if the topic is not tiered. */
   readonly tiering: readonly string[];
+  /** Whether `config` leaves out the topic's schema context, because another team has it in this cluster. */
+  readonly lacksContext?: boolean;
 }
 
 export const selectedTopics = ({ selectsTopic }: Link, { topics }: SourceMetadata): SourceTopic[] =>

@@ -19,8 +19,12 @@ import {
   avro,
   cutValue,
   letterHeaders,
+  mirror,
   password,
+  rulesOf,
+  setDeadLetters,
   startSites,
+  statusOf,
   teamTasks,
   type Site,
 } from './site.ts';
@@ -34,25 +38,6 @@ beforeAll(async () => {
   [a, b] = await Promise.all([east.connect('a'), east.connect('b')]);
 });
 afterAll(() => Promise.all([old, east, west].map((site) => site?.stop())));
-
-const setDeadLetters = ({ admin }, group: string, topic: string) =>
-  admin.queues.alter({ group, set: { [DEAD_LETTERS]: topic } });
-const rulesOf = async ({ admin }: Site, user: string) =>
-  (await admin.security.acls())
-    .filter(({ principal }) => principal === `User:${user}`)
-    .map(({ deny, action, type, name }) => `${deny ? 'not ' : ''}${action} ${type} ${name}`)
-    .sort();
-const statusOf = async (site: Site, user: string, topic: string) =>
-  (await site.http(user).send(`GET /v1/topics/${topic}/records`)).status;
-
-/** Returns the warnings of `create`, and those of the dry run of `promote`. */
-async function mirror(site: Site, name: string, definition): Promise<string[]> {
-  const plans = [
-    await site.admin.mirrors.create(name, definition),
-    await site.promote(name, false),
-  ];
-  return plans.map(({ warnings }) => warnings.join('\n'));
-}
 
 describe("the cluster acts with a user's rights", () => {
   test('an imported dead-letter topic without an owner waits until a user confirms one', async () => {

@@ -50,7 +50,7 @@ export const letterHeaders = (group: string, topic: string) => ({
 
 export type Site = Awaited<ReturnType<typeof startSite>>;
 
-export async function startSite(name: string, { hasLogins = true } = {}) {
+export async function startSite(name: string, { hasLogins = true, settings = {} } = {}) {
   const cli = process.env['RELEVO_TEAMS_CLI'];
   const cluster = await TestCluster.start({
     ...(cli && { cli }),
@@ -70,6 +70,7 @@ export async function startSite(name: string, { hasLogins = true } = {}) {
       'transaction.state.log.num.partitions': 1,
       'share.coordinator.state.topic.num.partitions': 1,
       'mqtt.topics': 'a/#=a.mqtt,b/#=b.mqtt',
+      ...settings,
     },
   });
   const [kafka, { httpAddress }] = [cluster.addressOf(1, 'kafka'), cluster.broker(1)];
@@ -168,3 +169,22 @@ export async function startSite(name: string, { hasLogins = true } = {}) {
 /** Team A's old cluster without logins, the one that the teams share, and its standby. */
 export const startSites = () =>
   Promise.all([startSite('old', { hasLogins: false }), startSite('east'), startSite('west')]);
+
+export const setDeadLetters = ({ admin }, group: string, topic: string) =>
+  admin.queues.alter({ group, set: { [DEAD_LETTERS]: topic } });
+export const rulesOf = async ({ admin }: Site, user: string) =>
+  (await admin.security.acls())
+    .filter(({ principal }) => principal === `User:${user}`)
+    .map(({ deny, action, type, name }) => `${deny ? 'not ' : ''}${action} ${type} ${name}`)
+    .sort();
+export const statusOf = async (site: Site, user: string, topic: string) =>
+  (await site.http(user).send(`GET /v1/topics/${topic}/records`)).status;
+
+/** Returns the warnings of `create`, and those of the dry run of `promote`. */
+export async function mirror(site: Site, name: string, definition): Promise<string[]> {
+  const plans = [
+    await site.admin.mirrors.create(name, definition),
+    await site.promote(name, false),
+  ];
+  return plans.map(({ warnings }) => warnings.join('\n'));
+}

@@ -16,6 +16,7 @@ import { whyHalted } from '../link.ts';
 import type { Link } from '../link.ts';
 import { askSource, describeAtSource, NEEDS_RELEVO } from '../moments/ask-source.ts';
 import { deletedCopies } from '../plans.ts';
+import { contextWarnings } from '../topic-contexts.ts';
 import type { RunningMirror, RunningMirrorDeps } from '../running-mirror.ts';
 import { boundsOf, selectedTopics, whyUnusable } from '../source-topics.ts';
 import { SourceError } from '../source/source.ts';
@@ -53,6 +54,8 @@ export async function planSwitch(
   ];
   const groups = (await deps.groupOffsets.read(link, names)).map(({ group }) => group);
   const metadata = await link.source.metadata();
+  const sources = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
+  warnings.push(...(await contextWarnings(deps, link, sources)));
   const blockers = entries.flatMap((entry) => {
     let why =
       whyHalted(deps.image(), link, entry) ??
