@@ -34,7 +34,6 @@ import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
 import { branch } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
-import type { RestoreTopicAtRequest } from '@relevo/rpc/gen/client/backups';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -167,7 +166,9 @@ export async function restoreCluster(
 
 export async function restoreTopic(
   deps: ArchiveDeps,
-  request: RestoreTopicAtRequest,
+  request: Readonly<Record<'point' | 'topic' | 'newName' | 'topicId', string>> & {
+    readonly closedContexts: readonly string[];
+  },
 ): Promise<RestoredTopic> {
   const image = deps.image();
   const scope = defined(image.archive, 'the archive of a restore');
