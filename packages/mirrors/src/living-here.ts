@@ -9,7 +9,7 @@ import { hasSubject, mirrorOf, settingsOf, subjectNames } from '@relevo/controll
 import { lastRestoreOf } from '@relevo/controller/topic-image';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import type { Entry } from '@relevo/coordination/carried/entries';
-import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
+import { STRANDED_PREFIX, originOfSaved } from '@relevo/domain/saved-topics';
 import type { LocalGroups } from './broker-services.ts';
 import type { Link } from './link.ts';
 import { isPattern } from './offered-rules.ts';
@@ -29,15 +29,27 @@ export interface LivingHereDeps {
 /** The topics that this mirror has not copied. */
 export const ownTopics = (image: ClusterImage, mirror: string): string[] =>
   [...image.topicsByName.values()].flatMap(({ id, name, internal }) =>
-    internal || image.mirroredTopics.get(id)?.mirror === mirror ? [] : name,
+    internal || image.mirroredTopics.get(id)?.mirror === mirror || isSaved(image, mirror, name)
+      ? []
+      : name,
   );
+
+/** Whether a topic holds records that a failover or rejoin has saved from one of this mirror's topics. */
+function isSaved(image: ClusterImage, mirror: string, topic = ''): boolean {
+  const origin = image.topicsByName.get(originOfSaved(topic) ?? '');
+  return origin !== undefined && image.mirroredTopics.get(origin.id)?.mirror === mirror;
+}
 
 /**
  * Lists the schema subjects that belong to this cluster rather than to the mirror. That includes
  * `TOPIC-key` and `TOPIC-value` for each local topic, even if those subjects do not exist yet.
  */
 export const ownSubjects = (image: ClusterImage, mirror: string): string[] => [
-  ...subjectNames(image).filter((subject) => mirrorOf(image, subject) !== mirror),
+  ...subjectNames(image).filter(
+    (subject) =>
+      mirrorOf(image, subject) !== mirror &&
+      !isSaved(image, mirror, topicOfSubject(image, subject)),
+  ),
   ...ownTopics(image, mirror).flatMap((topic) => subjectsOfTopic(image, topic)),
 ];
 

@@ -310,8 +310,8 @@ describe('what users of other systems have reported', () => {
 });
 
 test('a standby of the whole cluster gets wide rules and subjects unchanged, also after a drill', async () => {
-  const wide = { consume: 'gus.in', group: '*', transact: '*' };
-  await old.admin.security.allow({ user: 'sue', ...wide, readSchema: '*' });
+  const wide = { consume: '*', group: '*', transact: '*', readSchema: '*' };
+  await old.admin.security.allow({ user: 'sue', ...wide });
   await standby.admin.mirrors.create('all', from('*', true));
   await standby.promote('all');
   for (const user of ['sue', 'gus', 'tom', 'dan'])
