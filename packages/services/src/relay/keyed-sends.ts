@@ -58,6 +58,8 @@ export interface KeyedSend extends Pick<
   'topic' | 'records' | 'receiptTokens' | 'timeoutMs'
 > {
   readonly key: string;
+  /** Keeps the plan, in place of the coordinator of the idempotency key. */
+  readonly store?: PlanStore;
   /**
    * The raw bytes of the request that the records were made from. A retry with the same idempotency
    * key is refused if these bytes differ.
@@ -87,6 +89,12 @@ interface Claim {
    * false for only one `sendId`.
    */
   carryOut(onWritten?: () => void): Promise<{ receipts: Receipt[]; isRepeat: boolean }>;
+}
+
+/** Holds the plan of one send, as text. The methods work like those of `KeyCalls`. */
+export interface PlanStore {
+  get(): Promise<string>;
+  swap(change: Omit<KeyCalls['swap'][0], 'key'>): Promise<string>;
 }
 
 export interface Encoded extends Pick<SendRequest, 'records'> {
@@ -179,16 +187,18 @@ export class KeyedSends {
     const epoch = userEpoch(image(), user);
     const owner = epoch === 0 ? user : [user, epoch];
     const key = this.#digest(utf8Encode(JSON.stringify([owner, topic.id, request.key])));
+    const store = request.store ?? this.#storeOf(key);
     const digest = this.#digest(
       utf8Encode(request.source.map((part) => this.#digest(part)).join()),
     );
     const { records, schemaIds }: Encoded = request.encode
-      ? await request.encode((await this.#storedPlan(key, digest))?.schemaIds)
+      ? await request.encode((await this.#storedPlan(store, digest))?.schemaIds)
       : request;
     const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
     // Refuse records that fail schema validation, unless this request is a retry. The first attempt
     // passed validation and may be partly written, so it must be completed.
-    if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
+    if (refusal !== undefined && (await this.#storedPlan(store, digest)) === undefined)
+      throw refusal;
     const own =
       this.#idle.get(details?.partition)?.pop() ??
       (await withRetries(this.#deps, () => producerIds.take({ isLasting: true })));
@@ -200,9 +210,9 @@ export class KeyedSends {
     // Build the batches before anything is stored, so that invalid records do not use up the
     // idempotency key.
     let batches = batchesOf(topic, records, wanted);
-    let plan = await this.#swap(key, wanted);
+    let plan = await this.#swap(store, wanted);
     if (plan.digest === digest && isCutOff(topic, timeline, records, plan))
-      plan = await this.#swap(key, wanted, plan);
+      plan = await this.#swap(store, wanted, plan);
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
     if (!isOwn) this.#recycle(wanted);
     checkDigest(plan, digest);
@@ -216,7 +226,7 @@ export class KeyedSends {
       carryOut: async (onWritten) => {
         const attempt = { timeline: timeline.id, sendId, timeoutMs, onWritten };
         if (plan.written === undefined)
-          plan = await this.#carryOut(key, plan, topic, batches, attempt);
+          plan = await this.#carryOut(store, plan, topic, batches, attempt);
         if (isOwn) this.#recycle(wanted);
         const receipts = this.#receipts(topic, batches, plan, request);
         return { receipts, isRepeat: plan.sendId !== sendId };
@@ -224,11 +234,19 @@ export class KeyedSends {
     };
   }
 
-  async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
+  #storeOf(key: string): PlanStore {
+    const deps = this.#deps;
+    return {
+      get: () => withRetries(deps, () => deps.keys.call(key, 'get', { key })),
+      swap: (change) => withRetries(deps, () => deps.keys.call(key, 'swap', { key, ...change })),
+    };
+  }
+
+  async #storedPlan(store: PlanStore, digest: string): Promise<Plan | undefined> {
     // This lookup finds the schemas that an earlier attempt has used. Skip it if the cluster's
     // `metadata.version` predates schemas, because the coordinator may not support the lookup then.
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
-    const stored = await withRetries(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
+    const stored = await store.get();
     if (stored === '') return undefined;
     const plan = JSON.parse(stored) as Plan;
     checkDigest(plan, digest);
@@ -236,7 +254,7 @@ export class KeyedSends {
   }
 
   async #carryOut(
-    key: string,
+    store: PlanStore,
     plan: Plan,
     topic: LiveTopic,
     batches: readonly Batch[],
@@ -253,12 +271,16 @@ export class KeyedSends {
       const written = answers.map(
         (one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const,
       );
-      return await this.#swap(key, { ...plan, ...(isNew && { sendId }), timeline, written }, plan);
+      return await this.#swap(
+        store,
+        { ...plan, ...(isNew && { sendId }), timeline, written },
+        plan,
+      );
     } catch (error) {
       // A concurrent attempt with the same idempotency key may have succeeded. Its producer id is
       // then reused with a higher epoch, which makes this write fail. In that case, return the
       // offsets that the other attempt has stored.
-      const latest = await this.#swap(key, plan);
+      const latest = await this.#swap(store, plan);
       if (latest.written === undefined) throw error;
       return latest;
     }
@@ -288,16 +310,13 @@ export class KeyedSends {
     return receipts;
   }
 
-  async #swap(key: string, plan: Plan, expected?: Plan): Promise<Plan> {
+  async #swap(store: PlanStore, plan: Plan, expected?: Plan): Promise<Plan> {
     const swap = {
-      key,
       value: JSON.stringify(plan),
       ...(expected && { expected: JSON.stringify(expected) }),
     };
     // The cast is safe, because only this class writes the stored values.
-    return JSON.parse(
-      await withRetries(this.#deps, () => this.#deps.keys.call(key, 'swap', swap)),
-    ) as Plan;
+    return JSON.parse(await store.swap(swap)) as Plan;
   }
 
   #recycle({ id, epoch, details }: Plan): void {
