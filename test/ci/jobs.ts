@@ -158,6 +158,7 @@ const FULL: readonly Job[] = [
   simulate('mutations-5', [290, 'spare'], '--mutations --part 5/6'),
   simulate('mutations-6', [290, 'spare'], '--mutations --part 6/6'),
   simulate('two-sites', [150, 0.8], '--profile sites --minutes 2 --from $FRESH_SEED'),
+  simulate('schedules', [50, 0.8], '--scenario schedules --minutes 0.5 --from $FRESH_SEED'),
   simulate('new-addresses', [80, 0.8], '--profile addresses --minutes 1 --from $FRESH_SEED'),
   simulate('planned-restarts', [50, 0.8], '--scenario planned-restarts --minutes 0.5 --from $FRESH_SEED'),
   simulate('rate-limit', [50, 0.8], '--scenario rate-limit --minutes 0.5 --from $FRESH_SEED'),

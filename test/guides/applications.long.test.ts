@@ -25,6 +25,7 @@ async function roundTrip(relevo, topic, value): Promise<unknown> {
 
 followGuide('docs/concepts.md', typeAll);
 followGuide('docs/connectors.md', typeAll);
+followGuide('docs/schedules.md', typeAll);
 followGuide('docs/schemas.md', typeAll);
 
 followGuide('docs/schemas/typed-topics.md', async (reader) => {

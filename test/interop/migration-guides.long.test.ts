@@ -21,6 +21,7 @@ const PROGRAMS = {
   'before.mjs': 'from-kafkajs.md',
   'after.mts': 'from-kafkajs.md',
   'main.ts': 'from-nestjs.md',
+  'repeat.mts': 'from-bullmq.md',
   'worker.mts': 'from-bullmq.md',
   'add-once.mts': 'from-bullmq.md',
   'add.mts': 'from-bullmq.md',
@@ -155,4 +156,10 @@ test("the worker that replaces BullMQ's retries, stores a result, and rejects", 
   const { value: letter } = await letters[Symbol.asyncIterator]().next();
   expect(Object.values(stringHeaders(letter)).join()).toContain('no recipient');
   await worker.stop();
+});
+
+test('a repeating job is planned for 9:00 in Tokyo', async () => {
+  const declaring = start('repeat.mjs');
+  await declaring.ended;
+  expect(declaring.lines).toEqual([expect.stringMatching(/T00:00:00.000Z$/)]);
 });

@@ -12,7 +12,8 @@ export const OPEN = new Set([
   'Login.Authenticate',
 ]);
 /** These leave out what the caller may not see. */
-export const LISTINGS = /List(DeletedTopics|Groups|Queues|Subjects|Transactions)$|DescribeArchive$/;
+export const LISTINGS =
+  /List(DeletedTopics|Groups|Queues|Schedules|Subjects|Transactions)$|DescribeArchive$/;
 export const REFUSAL =
   /_AUTHORIZATION_FAILED|(?:[eE]rror|[cC]ode): (?:29|30|31|53|135)\b|granted: \[ 135 /;
 
@@ -46,6 +47,9 @@ export function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
     'DescribeMqttClientRequest.clientId': 'pump',
     'DeleteMqttSessionRequest.clientId': 'pump',
     'ListMqttClientsRequest.limit': 100,
+    everyMs: 366 * 86_400_000,
+    'RemoveScheduleRequest.name': 'secret-schedule',
+    ...named(null, 'cron', 'timeZone', 'catchUp'),
     ...named(null, 'assignment', 'headers', 'acknowledgements', 'current', 'owned'),
     ...named(null, 'ProduceRequest.transactionalId', 'DeleteTopicRequest.topicId'),
     ...named(2, 'CreateTopicRequest.partitions', 'CreatePartitionsRequest.partitions'),
@@ -122,6 +126,7 @@ export async function createSecrets(relevo) {
   await relevo.admin.createTopic({ topic: 'secret-topic', partitions: 1 });
   const { topicId } = await relevo.admin.createTopic({ topic: 'orders', partitions: 1 });
   const record = { topic: 'orders', value: 'secret record' };
+  await relevo.producer().schedule(record, { name: 'secret-schedule', everyMs: 366 * 86_400_000 });
   const [{ token }] = await relevo.producer({ receiptTokens: true }).send([record, record]);
   for (const [transactionalId, group] of [
     ['payments', 'billing'],

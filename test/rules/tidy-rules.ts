@@ -288,7 +288,7 @@ const nodeOnlyListsComponents: Rule = (files) => {
 /** The folders that speak a client's protocol. Paths in this part are relative to `packages/`. */
 const DOORS = 'server/src/grpc|kafka-server/src|(http-server|mqtt)/src/door';
 const SERVICES =
-  '(services|groups)/src|(transactions|queues|mqtt)/src/services|http-server/src/(stateless|inspection)|server/src/mirrors';
+  '(services|groups)/src|(transactions|queues|mqtt)/src/services|queues/src/schedules|http-server/src/(stateless|inspection)|server/src/mirrors';
 const COORDINATORS = 'node/src/coordinators|transactions/src/coordinator|queues/src/shares';
 
 const within = (...folders: string[]): RegExp => new RegExp(`^(${folders.join('|')})/`);
@@ -319,7 +319,7 @@ const BROKER_FOLDERS: Readonly<Record<string, readonly string[]>> = {
   ],
   services: ['core', 'security', 'schemas', 'relay'],
   transactions: ['coordinator', 'services'],
-  queues: ['shares', 'services'],
+  queues: ['shares', 'services', 'schedules'],
   mqtt: ['services', 'door'],
   'http-server': ['stateless', 'inspection', 'door'],
   server: ['mirrors', 'grpc'],

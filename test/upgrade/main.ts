@@ -25,6 +25,7 @@ import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
 import { recordOwners } from './owners.ts';
 import { recordIds } from './record-ids.ts';
 import { recordRateLimit } from './rate-limit.ts';
+import { recordSchedules } from './schedules.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
@@ -94,6 +95,7 @@ try {
   records.push(await recordIds(relevo));
   await recordDelivery(relevo);
   await recordUndo(relevo);
+  await recordSchedules(relevo);
   await recordSchemas(relevo);
   await recordContexts(relevo);
   await recordSecurity(relevo);
@@ -131,6 +133,7 @@ try {
     hasMqtt: true,
     hasOwners: true,
     hasUndo: true,
+    hasSchedules: true,
     hasSchemas: true,
     hasContexts: true,
     archive: await recordArchive(),

@@ -14,6 +14,7 @@ import { MQTT, readMqtt } from './mqtt.ts';
 import { OWNERS } from './owners.ts';
 import { LONG_IDS, checkIds } from './record-ids.ts';
 import { RATE_LIMIT, readRateLimit } from './rate-limit.ts';
+import { SCHEDULES, readSchedules } from './schedules.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
@@ -79,8 +80,9 @@ export async function openRecording(name: string): Promise<void> {
       .filter((topic) => !topic.startsWith('__'));
     const delivery = earlier.hasDelivery === true ? DELIVERY_TOPICS : [];
     const mqtt = earlier.hasMqtt === true ? ['mqtt'] : [];
+    const ticks = earlier.hasSchedules === true ? ['ticks'] : [];
     const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
-    expect(topics.toSorted()).toEqual([...delivery, ...mqtt, ...withRecords].toSorted());
+    expect(topics.toSorted()).toEqual([...delivery, ...mqtt, ...ticks, ...withRecords].toSorted());
     if (earlier.hasMoves === true) expect(await finishMoves(relevo)).toEqual(MOVES);
     const { length } = earlier.records;
     const found = await readAll(relevo, withRecords, length);
@@ -103,6 +105,7 @@ export async function openRecording(name: string): Promise<void> {
     if (earlier.hasRateLimit === true) expect(await readRateLimit(relevo)).toEqual(RATE_LIMIT);
     if (earlier.hasOwners === true)
       expect(await relevo.admin.security.deadLetterRights()).toEqual(OWNERS);
+    if (earlier.hasSchedules === true) expect(await readSchedules(relevo)).toEqual(SCHEDULES);
     if (earlier.hasUndo === true) expect(await readUndo(relevo)).toEqual(UNDO);
     if (earlier.hasSchemas === true) expect(await readSchemas(relevo)).toEqual(SCHEMAS);
     if (earlier.hasContexts === true) expect(await readContexts(relevo)).toEqual(CONTEXTS);

@@ -47,6 +47,8 @@ export interface RecordedCluster {
   readonly hasMqtt?: boolean;
   /** See `rate-limit.ts`. */
   readonly hasRateLimit?: boolean;
+  /** See `schedules.ts`. */
+  readonly hasSchedules?: boolean;
   /** See `owners.ts`. */
   readonly hasOwners?: boolean;
   /** See `undo.ts`. */

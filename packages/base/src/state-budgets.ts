@@ -20,6 +20,7 @@ export type StateKind =
   | 'offsets'
   | 'queues'
   | 'job_results'
+  | 'schedules'
   | 'fetch_sessions'
   | 'share_sessions'
   | 'mqtt_sessions'
@@ -78,6 +79,7 @@ export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
     share: 0.5,
     advice: 'lower share.coordinator.results.max.bytes',
   },
+  schedules: { noun: 'schedules', share: 0.2, advice: 'remove unused schedules' },
   fetch_sessions: {
     noun: 'fetch sessions',
     isCache: true,

@@ -53,6 +53,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show transactions and producers, abort those that block readers',
     load: async () => (await import('./commands/transaction.ts')).transactionCommand,
   },
+  schedule: {
+    summary: 'list schedules with their next time, and remove them',
+    load: async () => (await import('./commands/schedule.ts')).scheduleCommand,
+  },
   mqtt: {
     summary: 'show where MQTT clients are and how far behind; delete sessions',
     load: async () => (await import('./commands/mqtt.ts')).mqttCommand,

@@ -95,6 +95,7 @@ import { verifyReceipts } from './receipts/verify-receipts.ts';
 import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
 import { MqttAdmin } from './mqtt-admin.ts';
 import { registryOf } from './schemas/registry.ts';
+import { SchedulesAdmin } from './schedules.ts';
 import { SchemasAdmin } from './schemas/schemas-admin.ts';
 import { isTopic } from './schemas/topic.ts';
 import { withValidation } from './schemas/typed-options.ts';
@@ -130,6 +131,8 @@ export class Admin {
   readonly transactions: TransactionAdmin;
   /** The MQTT clients of all brokers. */
   readonly mqtt: MqttAdmin;
+  /** Lists and removes the schedules that `producer.schedule` declares. */
+  readonly schedules: SchedulesAdmin;
   /** The schema registry. */
   readonly schemas: SchemasAdmin;
   /** Users, rights, roles, quotas and the audit log. */
@@ -162,6 +165,7 @@ export class Admin {
     this.mirrors = new MirrorsAdmin(this.#calls, deps);
     this.moves = new MovesAdmin(callsTo('move replicas'));
     this.mqtt = new MqttAdmin(callsTo('serve MQTT'));
+    this.schedules = new SchedulesAdmin(callsTo('run schedules'));
     this.schemas = new SchemasAdmin(this.#calls);
     this.security = new SecurityAdmin(callsTo('keep users and rights'), {
       ...deps,

@@ -8,6 +8,7 @@ export type { Health, HealthOptions, HealthProblem, PartHealth } from './health/
 export type { MetricsRegistry } from './metric-family.ts';
 export type { Isolation } from './isolation.ts';
 export { stringHeaders } from './headers.ts';
+export { tickOf } from './schedules.ts';
 export { ClientError, OWN_ERRORS, RelevoError } from './errors.ts';
 export type { ClientErrorCode, RelevoErrorCode, OwnErrorCode } from './errors.ts';
 export * as serializers from './serializers.ts';
@@ -204,6 +205,8 @@ export type {
   MirrorStatus,
   VerifiedPartition,
 } from '@relevo/rpc/gen/client/mirrors';
+export type { Schedule } from '@relevo/domain/schedules';
+export type { ScheduleOptions, SchedulesAdmin } from './schedules.ts';
 export type { MqttAdmin, MqttClientsQuery } from './mqtt-admin.ts';
 export type { SchemaType } from '@relevo/schema/schema';
 export type {

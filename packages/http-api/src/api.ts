@@ -9,6 +9,7 @@ import { MIRROR_ROUTES } from './routes/mirrors.ts';
 import { MQTT_ROUTES } from './routes/mqtt.ts';
 import { QUEUE_ROUTES } from './routes/queues.ts';
 import { RECORD_ROUTES } from './routes/records.ts';
+import { SCHEDULE_ROUTES } from './routes/schedules.ts';
 import { SCHEMA_ROUTES } from './routes/schemas.ts';
 import { SECURITY_ROUTES } from './routes/security.ts';
 import { TOPIC_ROUTES } from './routes/topics.ts';
@@ -21,6 +22,7 @@ export type Routes = typeof RECORD_ROUTES &
   typeof GROUP_ROUTES &
   typeof QUEUE_ROUTES &
   typeof TRANSACTION_ROUTES &
+  typeof SCHEDULE_ROUTES &
   typeof MQTT_ROUTES &
   typeof CLUSTER_ROUTES &
   typeof BACKUP_ROUTES &
@@ -35,6 +37,7 @@ export const ROUTES: Routes = {
   ...GROUP_ROUTES,
   ...QUEUE_ROUTES,
   ...TRANSACTION_ROUTES,
+  ...SCHEDULE_ROUTES,
   ...MQTT_ROUTES,
   ...CLUSTER_ROUTES,
   ...BACKUP_ROUTES,

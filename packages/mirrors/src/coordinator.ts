@@ -21,6 +21,7 @@ import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirror
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import { isPassing, problemOf } from '@relevo/domain/passing-states';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
@@ -52,7 +53,7 @@ import type { TopicContextsDeps } from './topic-contexts.ts';
  * These internal topics are first needed in a failover, and could not be created then if a broker
  * were down. So a standby site creates those that its source has.
  */
-const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, SESSIONS_TOPIC, RETAINED_TOPIC];
+const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, SESSIONS_TOPIC, RETAINED_TOPIC, SCHEDULES_TOPIC];
 const REFRESH_MS = 5_000;
 /** The sync interval after a transient error. It is short, so that the status soon stops showing the error. */
 const PASSING_REFRESH_MS = 1_000;

@@ -31,6 +31,7 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { createSchedules } from '@relevo/queues/schedules/create-schedules';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { QueueSettings } from '@relevo/queues/services/queue-settings';
 import { relayWork } from '@relevo/queues/services/relayed-worker';
@@ -64,6 +65,7 @@ import { recordsOverGrpc } from './grpc/grpc-door.ts';
 import { mirrorsOverGrpc } from './grpc/mirrors-door.ts';
 import { mqttClientsOverGrpc } from './grpc/mqtt-admin-door.ts';
 import { queuesOverGrpc } from './grpc/queue-door.ts';
+import { schedulesOverGrpc } from './grpc/schedules-door.ts';
 import { schemasOverGrpc } from './grpc/schemas-door.ts';
 import { transactionsOverGrpc } from './grpc/transaction-door.ts';
 import type { StartOptions } from './node-types.ts';
@@ -118,6 +120,7 @@ interface Services {
   readonly transactions: ReturnType<typeof buildTransactions>;
   readonly shares: ReturnType<typeof buildShares>;
   readonly queues: ReturnType<typeof buildQueues>;
+  readonly schedules: ReturnType<typeof buildSchedules>;
   readonly groups: ReturnType<typeof buildGroups>;
   readonly mirrors: ReturnType<typeof buildMirrors>;
   readonly stateless: ReturnType<typeof buildStateless>;
@@ -188,6 +191,8 @@ export function clientServices(
     built.mirrors.component,
     mirrorsOverGrpc(built.mirrors.mirrors),
     built.relay.component,
+    built.schedules.component,
+    schedulesOverGrpc(built.schedules.schedules),
     built.stateless.component,
     built.mqtt.component,
     mqttClientsOverGrpc({ mqttClients: built.mqtt.mqttClients }),
@@ -238,6 +243,7 @@ function buildServices(wiring: Wiring): Services {
     stateless,
     mqtt,
     inspection,
+    schedules: buildSchedules(wiring, { records, relay }),
   };
 }
 
@@ -376,6 +382,13 @@ function buildQueues(
     sharesOfLeaders,
   });
   return { queues, workers, workerDeps, sharesOfLeaders, shareSessions };
+}
+
+function buildSchedules({ config, node, env }: Wiring, built: Built<'records' | 'relay'>) {
+  const { access, freshness } = node;
+  const { relay, keyedSends, offsets } = built.relay;
+  const deps = { ...built.records.coordinatorDeps, ...withLimitedLog(env), access, freshness };
+  return createSchedules(config, { ...deps, relay, keyedSends, offsets });
 }
 
 function buildGroups(
@@ -558,6 +571,7 @@ function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
     ...built.inspection,
     ...built.schemas.registry,
     backups: node.backups,
+    schedules: built.schedules.schedules,
     mirrors,
     config,
     balancing,

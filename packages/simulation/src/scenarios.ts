@@ -30,6 +30,7 @@ import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { recordIdsRun } from './scenarios/record-ids.ts';
 import { rateLimitRun } from './scenarios/rate-limit.ts';
 import { REPLACEMENTS, replacedLeadersRun } from './scenarios/replaced-leaders.ts';
+import { schedulesRun } from './scenarios/schedules.ts';
 import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
 import { transactionsRun } from './scenarios/transactions.ts';
@@ -78,6 +79,7 @@ export type ScenarioName =
   | 'record-ids'
   | 'rate-limit'
   | 'replaced-leaders'
+  | 'schedules'
   | 'slow-groups'
   | 'stale-reads'
   | 'swarm'
@@ -119,6 +121,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'record-ids': recordIdsRun,
   'rate-limit': rateLimitRun,
   'replaced-leaders': replacedLeadersRun,
+  schedules: schedulesRun,
   'slow-groups': slowGroupsRun,
   'stale-reads': staleReadsRun,
   swarm: swarmRun,

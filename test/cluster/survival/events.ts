@@ -16,6 +16,8 @@ const DELETED_MS = 3000;
 
 export async function promotion(scene: Scene) {
   const { east, west } = await mirroredSites(scene);
+  // A promotion needs all writers to stop, and a freeze stops a schedule.
+  await east.admin.alterTopicConfig({ topic: 'ticks', set: { 'topic.frozen': true } });
   await west.admin.mirrors.promote('east', { ...EXECUTE, quietMs: 100 });
   await east.cluster.broker(1).kill();
   await scene.work(west);

@@ -11,6 +11,7 @@ import { mqttSession } from './applications/mqtt-session.ts';
 import { pipeline } from './applications/pipeline.ts';
 import { queue } from './applications/queue.ts';
 import { recordIds } from './applications/record-ids.ts';
+import { schedule } from './applications/schedule.ts';
 import { sink } from './applications/sink.ts';
 import { source } from './applications/source.ts';
 import { stream } from './applications/stream.ts';
@@ -32,6 +33,7 @@ const ROWS = [
   ['group', group, [ON, ON, ON, ON, ON, ON]],
   ['transactional pipeline', pipeline, [ON, ON, ON, ON, ON, ON]],
   ['queue', queue, [ON, ON, ON, ON, ON, ON]],
+  ['schedule', schedule, [ON, ON, ON, ON, ON, ON]],
   ['stream application', stream, [ON, ON, ON, ON, ON, ON]],
   ['PostgreSQL sink', sink, [ON, STOPS, ON, STOPS, ON, ON]],
   ['PostgreSQL source', source, [ON, STOPS, ON, STOPS, ON, ON]],

@@ -16,6 +16,7 @@ const COORDINATORS: ReadonlyMap<string, string> = new Map([
   [GROUPS_TOPIC, 'groups'],
   [TRANSACTIONS_TOPIC, 'transactions'],
   [SHARE_STATE_TOPIC, 'queues'],
+  ['__relevo_schedules', 'schedules'],
   ['__relevo_mqtt_sessions', 'MQTT sessions'],
   ['__relevo_mqtt_retained', 'retained MQTT messages'],
   ['__relevo_idempotency', 'idempotency keys'],

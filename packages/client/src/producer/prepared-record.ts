@@ -129,8 +129,13 @@ export class RecordPreparer<Key, Value> {
 
   /** Like `prepare`, but allows the field `id`, for records outside of transactions. */
   prepareWithId(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
-    const record = isDefined(input) ? this.#defined(input, read) : this.#named(input);
+    const record = this.untraced(input, read);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
+  }
+
+  /** Like `prepare`, but leaves no room for trace headers. */
+  untraced(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
+    return isDefined(input) ? this.#defined(input, read) : this.#named(input);
   }
 
   #defined(input: DefinedRecord, read: Readings | undefined): PreparedRecord {

@@ -2,6 +2,8 @@
 import type { Writable } from 'node:stream';
 import { RelevoError, abortedError, callError, closedError } from '../errors.ts';
 import { checkNames, highWaterMarkOf } from '../options.ts';
+import { declareSchedule } from '../schedules.ts';
+import type { ScheduleOptions } from '../schedules.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
 import { TransactionCalls } from '../transactions/transaction-calls.ts';
 import type { Transaction, TransactionOptions } from '../transactions/transaction-options.ts';
@@ -181,6 +183,26 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  /**
+   * Makes the cluster write this record at planned times, also while no client runs. Every instance
+   * may declare the same schedule: a repeat changes nothing, and a different one with the same topic
+   * and name replaces it. Resolves with the planned time of the next record, in ms since 1970.
+   */
+  schedule(
+    record: Pick<ProducerRecord<Key, Value>, 'topic' | 'key' | 'value' | 'headers'>,
+    options: ScheduleOptions,
+  ): Promise<{ readonly nextMs: number }>;
+  /** Schedules a record for a topic from `defineTopic`, which encodes it once, now. */
+  schedule<To extends Topic>(
+    record: TopicRecord<To>,
+    options: ScheduleOptions,
+  ): Promise<{ readonly nextMs: number }>;
+  async schedule(input: AnyRecord<Key, Value>, options: ScheduleOptions): Promise<object> {
+    if (this.#isClosing) throw closedError('the producer');
+    this.#transactions.checkOutside();
+    return declareSchedule(this.#deps, input, options, () => this.#preparer.untraced(input));
   }
 
   get #isClosing(): boolean {

@@ -27,6 +27,8 @@ export const ROUTES = {
   abortTransaction: ['POST', '/v1/transactions/{transactionalId}/abort'],
   listMqttClients: ['GET', '/v1/mqtt/clients'],
   describeMqttClient: ['GET', '/v1/mqtt/clients/{clientId}'],
+  listSchedules: ['GET', '/v1/schedules'],
+  removeSchedule: ['DELETE', '/v1/schedules/{topic}/{name}'],
   listQueues: ['GET', '/v1/queues'],
   describeQueue: ['GET', '/v1/queues/{queue}'],
   peekJobs: ['GET', '/v1/queues/{queue}/jobs'],

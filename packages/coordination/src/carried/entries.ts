@@ -13,6 +13,7 @@ import type {
   StoredSubscription,
 } from '../mqtt/session-calls.ts';
 import { unpackRow } from '../mqtt/table.ts';
+import type { StoredSchedule } from '../schedules/stored-schedule.ts';
 import type { Steps } from '../shard.ts';
 import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
 
@@ -48,6 +49,7 @@ interface Fields {
   page: { storeId: string; page: number; bytes: Uint8Array };
   note: { storeId: string; offset: number; kind: number; bytes: Uint8Array };
   settings: { group: string; settings: [string, string][]; owner: string };
+  schedule: StoredSchedule;
   client: MqttRow & StoredClient;
   subscriptions: MqttRow & { subscriptions: readonly StoredSubscription[] };
   progress: MqttRow & { progress: Progress };

@@ -9,6 +9,7 @@
  * needs.
  */
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import {
   decodeRecordKey,
@@ -22,6 +23,7 @@ import {
   shareSnapshotRecord,
   transactionLogRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
+import { idInKey } from '../schedules/stored-schedule.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import { WINDOW_TYPES } from '../shares/share-states.ts';
 import { TRANSACTION_STATES } from '../transactions/transaction.ts';
@@ -33,11 +35,15 @@ export const MOMENT_TOPICS: readonly string[] = [
   SHARE_STATE_TOPIC,
 ];
 
+/** The internal topics that a mirror can read in redacted form. */
+export const MASKABLE_TOPICS: readonly string[] = [...MOMENT_TOPICS, SCHEDULES_TOPIC];
+
 const [HIDDEN, DECISION] = [0x7fff, 0x7ffe];
 
 export interface Mask {
   readonly showsOffset: (group: string, storageName: string) => boolean;
   readonly showsQueue: (group: string, topicId: string) => boolean;
+  readonly showsSchedules: (topicId: string) => boolean;
   readonly stores: ReadonlySet<string>;
 }
 
@@ -64,6 +70,7 @@ export function replayDecision(committing: Set<number>, { key, value }: Coordina
 }
 
 function isShown(mask: Mask, topic: string, { key, value }: CoordinatorRecord): boolean {
+  if (topic === SCHEDULES_TOPIC) return mask.showsSchedules(idInKey(key)?.topicId ?? '');
   const type = recordType(key);
   if (topic === GROUPS_TOPIC && type === offsetCommitRecord.type) {
     const offset = decodeRecordKey(offsetCommitRecord, key);

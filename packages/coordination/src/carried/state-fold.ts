@@ -2,6 +2,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
@@ -15,6 +16,7 @@ import {
 import { NEVER_MS, decodeOffset } from '../groups/offset-codec.ts';
 import { PendingOffsets } from '../groups/pending-offsets.ts';
 import { unpackRow } from '../mqtt/table.ts';
+import { idInKey } from '../schedules/stored-schedule.ts';
 import type { CoordinatorRecord, ReplayedAt, Shard } from '../shard.ts';
 import type { SharePartitionId } from '../shares/share-calls.ts';
 import { ShareStates, WINDOW_TYPES, storedWindow, valueIn } from '../shares/share-states.ts';
@@ -80,6 +82,7 @@ export class StateFold {
     if (topic === SHARE_STATE_TOPIC) return { replay: (record) => this.#replayShare(record) };
     if (topic === SESSIONS_TOPIC || topic === RETAINED_TOPIC)
       return { replay: (record) => this.#replayMqtt(record, shard) };
+    if (topic === SCHEDULES_TOPIC) return { replay: (record) => this.#replaySchedule(record) };
     if (topic !== GROUPS_TOPIC) return undefined;
     const pending = new PendingOffsets();
     this.#pending.push(pending);
@@ -203,6 +206,14 @@ export class StateFold {
       deadLetters: deadLetters[0],
     };
     this.#rows.set(id.topicId, nameOf(id), entry);
+  }
+
+  #replaySchedule({ key, value }: CoordinatorRecord): void {
+    const id = idInKey(key);
+    if (id === undefined) return;
+    // The cast is safe, because the entry has the same fields as the stored row.
+    const entry = value && ({ ...unpackRow(value), type: 'schedule' } as Entry);
+    this.#rows.set(id.topicId, `schedule ${id.name}`, entry);
   }
 
   #replayMqtt({ key, value }: CoordinatorRecord, shard: number): void {

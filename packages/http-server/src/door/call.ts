@@ -6,6 +6,7 @@ import type { CheckedInput, Output, RouteName, Routes } from '@relevo/http-api/a
 import type { Mirrors } from '@relevo/mirrors/create-mirrors';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { Schedules } from '@relevo/queues/schedules/schedules';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Caller } from '@relevo/services/core/caller';
@@ -38,6 +39,7 @@ export interface HttpDoorDeps
   readonly produces: Pick<Produces, 'pool'>;
   readonly mirrors: Mirrors;
   readonly fetchBudget: FetchBudget;
+  readonly schedules: Schedules;
   readonly queues: QueueAdmin;
   readonly transactionAdmin: TransactionAdmin;
 }

@@ -19,6 +19,7 @@ import { mirrorHandlers } from './handlers/mirrors.ts';
 import { mqttHandlers } from './handlers/mqtt.ts';
 import { queueHandlers } from './handlers/queues.ts';
 import { recordHandlers } from './handlers/records.ts';
+import { scheduleHandlers } from './handlers/schedules.ts';
 import { schemaHandlers } from './handlers/schemas.ts';
 import { securityHandlers } from './handlers/security.ts';
 import { topicHandlers } from './handlers/topics.ts';
@@ -89,6 +90,7 @@ export async function createApp(
     ...groupHandlers(deps),
     ...queueHandlers(deps),
     ...transactionHandlers(deps),
+    ...scheduleHandlers(deps),
     ...mqttHandlers(deps),
     ...backupHandlers(deps),
     ...mirrorHandlers(deps),

@@ -11,7 +11,7 @@ import { sha256Hex } from '@relevo/base/sha256';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { lastNameOf } from '@relevo/controller/topic-image';
-import { MOMENT_TOPICS, applyMask } from '@relevo/coordination/carried/masks';
+import { MASKABLE_TOPICS, applyMask } from '@relevo/coordination/carried/masks';
 import type { Mask } from '@relevo/coordination/carried/masks';
 import { readBatchHeader, writeCrc } from '@relevo/record/batch-header';
 import { RecordCursor } from '@relevo/record/records';
@@ -74,7 +74,7 @@ export class MaskedLogs {
 
   async #readOne(caller: Caller, position: MaskedPosition): Promise<MaskedRead> {
     const { image, partitions, crc32c } = this.#deps;
-    const topic = MOMENT_TOPICS.find(
+    const topic = MASKABLE_TOPICS.find(
       (name) => image().topicsByName.get(name)?.id === position.topicId,
     );
     if (topic === undefined)
@@ -127,6 +127,8 @@ export class MaskedLogs {
     return {
       showsOffset: (group, storageName) => shows(group, byStorage.get(storageName) ?? storageName),
       showsQueue,
+      showsSchedules: (topicId) =>
+        byId.has(topicId) && access.allows(caller, 'fetch', 'topic', byId.get(topicId) ?? ''),
       stores: new Set(shown.map(({ storeId }) => storeId)),
     };
   }

@@ -22,7 +22,7 @@ import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import { timelineOf } from '@relevo/controller/topic-image';
 import type { LiveTopic } from '@relevo/controller/topic-image';
 import { isFrozen } from '@relevo/controller/topic-state';
-import { MOMENT_TOPICS } from '@relevo/coordination/carried/masks';
+import { MASKABLE_TOPICS } from '@relevo/coordination/carried/masks';
 import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
@@ -119,7 +119,9 @@ export class SourceMoments {
       return sourceAnswer({ lastClaim, topics: topics.map((one) => described(image, one)) });
 
     const mayMask = question.takesMasked && allows('readMaskedState', 'cluster', '');
-    const maskedTopics = MOMENT_TOPICS.filter((name) => mayMask && !allows('fetch', 'topic', name));
+    const maskedTopics = MASKABLE_TOPICS.filter(
+      (name) => mayMask && !allows('fetch', 'topic', name),
+    );
     const mayRead = (name: string): boolean =>
       maskedTopics.includes(name) || allows('fetch', 'topic', name);
     const allState = stateTopicsOf(image);

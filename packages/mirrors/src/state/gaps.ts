@@ -1,11 +1,12 @@
 /** Warnings about the source's share group, MQTT and HTTP state that a mirror cannot copy. */
 import { KEYS_TOPIC, RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { finding } from '../copy-support.ts';
 import type { Link } from '../link.ts';
 import { askSource } from '../moments/ask-source.ts';
 import type { ListedGroup } from '../source-groups.ts';
-import { readQueues, sessionGaps } from './inexact-state.ts';
+import { readQueues, scheduleGaps, sessionGaps } from './inexact-state.ts';
 
 const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
 /** HTTP idempotency keys are stored hashed with the topic id. Topic ids differ here, so copies would not match. */
@@ -17,6 +18,10 @@ export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] =>
   ...finding(
     "MQTT sessions and retained messages carry over only if the mirror's user has the right Read on",
     deniedTopics.filter((name) => OF_MQTT.includes(name)),
+  ),
+  ...finding(
+    "schedules carry over only if the mirror's user has --mirror, or the right Read on",
+    deniedTopics.filter((name) => name === SCHEDULES_TOPIC),
   ),
   ...([...deniedTopics, ...stateTopics.map(({ name }) => name)].includes(KEYS_TOPIC)
     ? [KEYS_STAY]
@@ -33,17 +38,17 @@ export async function findGaps(
   const denied = answer?.deniedTopics ?? [];
   const isExact =
     answer?.topics.every(({ isMirrored }) => !isMirrored) === true &&
-    denied.every((name) => name === KEYS_TOPIC || OF_MQTT.includes(name));
+    denied.every((name) => [KEYS_TOPIC, SCHEDULES_TOPIC, ...OF_MQTT].includes(name));
   if (isExact) return gapsOf(answer);
   const failures: string[] = [];
   const { gaps } = await readQueues(link, listed, failures, topics, answer !== undefined);
-  gaps.push(...failures, ...(await sessionGaps(link)));
+  gaps.push(...failures, ...(await sessionGaps(link)), ...scheduleGaps(answer));
   const wouldHelp = gaps.length > 0 || denied.includes(SESSIONS_TOPIC) ? denied : [];
   return [
     ...gaps,
     ...finding(
       "queues and MQTT sessions carry over whole only if the mirror's user has the right Read on",
-      wouldHelp.filter((name) => name !== KEYS_TOPIC),
+      wouldHelp.filter((name) => name !== KEYS_TOPIC && name !== SCHEDULES_TOPIC),
     ),
   ];
 }

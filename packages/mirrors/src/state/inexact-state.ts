@@ -5,6 +5,7 @@ import { SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import { offsetKey } from '@relevo/coordination/carried/state-fold';
 import { packRow } from '@relevo/coordination/mqtt/table';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { DescribeShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { abridged, finding, groupBy, tryEach } from '../copy-support.ts';
@@ -36,7 +37,7 @@ export async function readInexactState(
   const { queues, gaps } = await readQueues(link, listed, failures, topics, answer !== undefined);
   if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
   const described = (await link.source.metadata([...topics])).topics;
-  gaps.push(...(await sessionGaps(link)));
+  gaps.push(...(await sessionGaps(link)), ...scheduleGaps(answer));
   const state = new Map<string, Entry>(
     gaps.map((text, at) => [`gap ${at}`, { type: 'gap', text }]),
   );
@@ -119,6 +120,12 @@ export async function readQueues(
   ];
   return { queues, gaps };
 }
+
+export const scheduleGaps = (answer: SourceAnswer | undefined): string[] =>
+  answer?.deniedTopics.includes(SCHEDULES_TOPIC) ||
+  answer?.stateTopics.some(({ name }) => name === SCHEDULES_TOPIC)
+    ? ['schedules do not carry over: declare them again here']
+    : [];
 
 export async function sessionGaps({ source }: Link): Promise<string[]> {
   const sessions = (await source.metadata([SESSIONS_TOPIC])).topics.get(SESSIONS_TOPIC);

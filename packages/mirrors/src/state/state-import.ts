@@ -1,7 +1,7 @@
 /** Imports the state of a source cluster's consumer groups, share groups and MQTT sessions into this cluster. */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import { hasTimelines } from '@relevo/controller/features';
+import { JOBS_LEVEL, METADATA_VERSION, hasTimelines, levelOf } from '@relevo/controller/features';
 import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {
@@ -14,6 +14,7 @@ import {
 } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { LocalGroups, LogOffsets } from '../broker-services.ts';
 import { abridged, finding, groupBy } from '../copy-support.ts';
@@ -207,6 +208,16 @@ export class StateImport {
     return [...found.filter(({ text }) => text !== CUT_PRODUCERS), ...(await send(false))];
   }
 
+  async #sendSchedules(
+    scope: StateScope,
+    entries: readonly Entry<'schedule'>[],
+  ): Promise<StateFinding[]> {
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) >= JOBS_LEVEL)
+      return sendEntries(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
+    const text = `these schedules do not carry over, because they need ${METADATA_VERSION} ${JOBS_LEVEL}`;
+    return entries.map(({ name }) => ({ text, subject: name }));
+  }
+
   async #send(
     scope: StateScope,
     topics: readonly MirroredTopic[],
@@ -226,6 +237,7 @@ export class StateImport {
     const sessions = ofType(mqtt, 'client', 'subscriptions', 'progress', 'outbox', 'batch');
     const sent = await Promise.all([
       this.#sendGroups(scope, [...offsets, ...queues]),
+      this.#sendSchedules(scope, ofType(entries, 'schedule')),
       sendEntries(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
       // An MQTT session keeps its partition (`shard`): all clusters have the same partition count.
       sendEntries(deps, scope, SESSIONS_TOPIC, sessions, ({ shard }) => shard),

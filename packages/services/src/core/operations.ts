@@ -87,6 +87,10 @@ export const OPERATIONS = {
   takeJobs: { group: 'read', topic: 'read' },
   peekJobs: { group: 'describe', topic: 'read' },
 
+  // Permissions for schedules. To see, change or remove another user's needs `deleteTopic`.
+  declareSchedule: { topic: 'write' },
+  removeSchedule: { topic: 'write' },
+
   // Permissions for MQTT. An allow ACL on either the MQTT topic or the Kafka topic that stores its
   // messages is enough. A deny ACL on either one wins.
   publish: { mqttTopic: 'write', topic: 'write' },

@@ -3,12 +3,19 @@ import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import { originOfSaved } from '@relevo/domain/saved-topics';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { ClusterImage } from '@relevo/controller/image';
 import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 
-const STATE_TOPICS = new Set([GROUPS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, KEYS_TOPIC]);
+const STATE_TOPICS = new Set([
+  GROUPS_TOPIC,
+  SHARE_STATE_TOPIC,
+  TRANSACTIONS_TOPIC,
+  KEYS_TOPIC,
+  SCHEDULES_TOPIC,
+]);
 
 /**
  * A `stranded.*` topic holds records that were saved from another topic. Given such a topic or its

@@ -7,6 +7,7 @@ import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { plural } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
+import { Schedules } from './schedules.tsx';
 
 type Listed = Output<'listQueues'>['queues'][number];
 
@@ -52,6 +53,7 @@ export function Queues(): VNode {
           </>
         )}
       </Loaded>
+      <Schedules />
     </Page>
   );
 }

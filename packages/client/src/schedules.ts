@@ -1,0 +1,108 @@
+/** Schedules, by which the cluster writes a record at planned times: `producer.schedule` and `admin.schedules`. */
+import { utf8Encode } from '@relevo/base/bytes';
+import { CATCH_UPS, TICK_HEADERS } from '@relevo/domain/schedules';
+import type { CatchUp, Schedule, Timing } from '@relevo/domain/schedules';
+import type { FieldInput } from '@relevo/record/batch-builder';
+import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
+import { AdminCalls, explainOldBroker } from './admin-calls.ts';
+import { checkCall } from './admin-options.ts';
+import type { AdminCallOptions } from './admin-options.ts';
+import { RelevoError } from './errors.ts';
+import { stringHeaders } from './headers.ts';
+import type { ControllerCalls } from './moves-admin.ts';
+import { DAY_MS, checkNames, oneOf, text, wholeWithin } from './options.ts';
+import type { AnyRecord, PreparedRecord } from './producer/prepared-record.ts';
+import { registryOf } from './schemas/registry.ts';
+import type { RegistryDeps } from './schemas/registry.ts';
+
+export interface ScheduleOptions extends Timing, AdminCallOptions {
+  /** Identifies the schedule within its topic: 1 to 200 letters, digits and `. _ : -`. */
+  readonly name: string;
+  /** Which ticks are still written when they are over a minute late, as after an outage. Default: latest. */
+  readonly catchUp?: CatchUp | undefined;
+}
+
+/** Returns the schedule that has written a record or job, and its planned time. Undefined for other records. */
+export function tickOf(
+  record: Parameters<typeof stringHeaders>[0],
+): { readonly schedule: string; readonly plannedMs: number } | undefined {
+  const { [TICK_HEADERS.schedule]: schedule, [TICK_HEADERS.time]: time } = stringHeaders(record);
+  return schedule && time ? { schedule, plannedMs: Number(time) } : undefined;
+}
+
+export async function declareSchedule<Key, Value>(
+  deps: RegistryDeps,
+  input: AnyRecord<Key, Value>,
+  options: ScheduleOptions,
+  prepare: () => PreparedRecord,
+): Promise<Pick<Schedule, 'nextMs'>> {
+  checkNames('scheduled record', input, { topic: true, key: true, value: true, headers: true });
+  checkCall('schedule', options, {
+    name: true,
+    everyMs: true,
+    cron: true,
+    timeZone: true,
+    catchUp: true,
+  });
+  const { name, everyMs, cron, timeZone, catchUp = 'latest', ...call } = options;
+  const what = `declaring schedule "${text('name', name)}"`;
+  if (everyMs !== undefined) wholeWithin('everyMs', everyMs, 1_000, 366 * DAY_MS);
+  if (cron !== undefined) text('cron', cron);
+  if (timeZone !== undefined) text('timeZone', timeZone);
+  oneOf('catchUp', catchUp, CATCH_UPS);
+  const record = prepare();
+  if (record.choose !== undefined)
+    throw new RelevoError('INVALID_ARGUMENT', `${what}: use a producer without a partitioner`);
+  const registry = registryOf(deps);
+  while (record.definition && !registry.writeIds(record, record.definition))
+    await registry.register(record.definition, call);
+  const request = {
+    topic: record.topic,
+    name,
+    everyMs,
+    cron,
+    timeZone,
+    catchUp,
+    key: bytesOf(record.key),
+    value: bytesOf(record.value),
+    headers: record.headers.map(([key, value]) => ({ key, value: bytesOf(value) })),
+  };
+  return new AdminCalls(deps)
+    .call(SchedulesService.declareSchedule, request, what, call)
+    .catch((error: unknown) => explainOldBroker(error, 'run schedules'));
+}
+
+export class SchedulesAdmin {
+  readonly #calls: ControllerCalls;
+
+  /** Created by `Admin`. */
+  constructor(calls: ControllerCalls) {
+    this.#calls = calls;
+  }
+
+  /** Lists your own schedules, and all those of topics that you may delete, by topic and name. */
+  async list(
+    options: AdminCallOptions & { readonly topic?: string | undefined } = {},
+  ): Promise<readonly Schedule[]> {
+    checkCall('call of schedules.list', options, { topic: true });
+    const topic = options.topic === undefined ? '' : text('topic', options.topic);
+    const method = SchedulesService.listSchedules;
+    const { schedules } = await this.#calls.read(method, { topic }, 'listing schedules', options);
+    return schedules as readonly Schedule[];
+  }
+
+  /** Resolves to false if the schedule was gone already. A tick that is being written may still arrive. */
+  async remove(
+    schedule: Pick<Schedule, 'topic' | 'name'>,
+    options: AdminCallOptions = {},
+  ): Promise<boolean> {
+    checkCall('call of schedules.remove', options);
+    const request = { topic: text('topic', schedule?.topic), name: text('name', schedule.name) };
+    const what = `removing schedule "${request.name}"`;
+    return (await this.#calls.call(SchedulesService.removeSchedule, request, what, options))
+      .removed;
+  }
+}
+
+const bytesOf = (field: FieldInput): Uint8Array | undefined =>
+  typeof field === 'string' ? utf8Encode(field) : (field ?? undefined);

@@ -1,0 +1,47 @@
+/** The calls to the coordinator of schedules, and who may manage a schedule. */
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import type {
+  Declaration,
+  Owner,
+  PendingTick,
+  ScheduleId,
+  StoredSchedule,
+} from './stored-schedule.ts';
+
+/** The user who makes a call, and whether that user may delete the schedule's topic. */
+export interface Manager {
+  readonly owner: Owner;
+  readonly mayDeleteTopic: boolean;
+}
+
+export interface ListedSchedule extends Omit<Declaration, 'record'> {
+  readonly nextMs: number;
+  readonly problem: string | undefined;
+}
+
+export interface DueTick {
+  readonly schedule: StoredSchedule;
+  readonly plannedMs: number;
+}
+
+export interface ScheduleCalls {
+  /** Creates or changes a schedule. Returns the planned time of its first unwritten tick. */
+  declare: [Declaration & Manager, number];
+  /** Returns whether a schedule was removed. */
+  remove: [ScheduleId & Manager, boolean];
+  list: [null, readonly ListedSchedule[]];
+  /** Returns the schedule's tick to write now, if there is one. */
+  due: [ScheduleId, DueTick | undefined];
+  /** Stores a pending tick. It is refused if the schedule has changed since `due` returned `seen`. */
+  begin: [ScheduleId & { readonly seen: StoredSchedule; readonly tick: PendingTick }, undefined];
+  /** Records that the pending tick is in the topic. */
+  finish: [ScheduleId & { readonly plannedMs: number }, undefined];
+  /** Notes why a tick could not be written, and delays the next attempt. */
+  fail: [ScheduleId & { readonly problem: string; readonly waitMs: number }, undefined];
+  /** Removes a schedule whose topic is gone for good. */
+  drop: [ScheduleId, undefined];
+}
+
+/** Whether a user may see, change and remove a schedule. One that was declared without a login is anyone's. */
+export const mayManage = ({ owner, mayDeleteTopic }: Manager, { user, epoch }: Owner): boolean =>
+  mayDeleteTopic || user === ANONYMOUS_NAME || (user === owner.user && epoch === owner.epoch);

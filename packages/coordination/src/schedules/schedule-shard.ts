@@ -1,0 +1,260 @@
+/**
+ * The coordinator of all schedules. It stores them, and sends its broker a notice for each that has
+ * a tick to write. Notices may be lost, so they are repeated until the tick is finished:
+ *
+ *     waiting ──(its time comes)──> due ──begin──> pending ──finish──> waiting for the next tick
+ */
+import { utf8Decode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import type { StateSizes } from '@relevo/base/state-budgets';
+import { ofType, targetOf } from '../carried/entries.ts';
+import type { Adopter, Adoption } from '../carried/entries.ts';
+import { Table } from '../mqtt/table.ts';
+import { NOTHING } from '../shard.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  Decision,
+  NewState,
+  Now,
+  RequestOf,
+  ResponseOf,
+  Shard,
+  Steps,
+} from '../shard.ts';
+import { mayManage } from './schedule-calls.ts';
+import type { ListedSchedule, Manager, ScheduleCalls } from './schedule-calls.ts';
+import {
+  begun,
+  declared,
+  dueMs,
+  isSameDeclaration,
+  keyOf,
+  nextWantedMs,
+} from './stored-schedule.ts';
+import type { Declaration, NextTime, ScheduleId, StoredSchedule } from './stored-schedule.ts';
+
+const SCHEDULES_MAX = 10_000;
+const PER_TOPIC_MAX = 1_000;
+const EARLIER_TIMINGS_MAX = 20;
+/** Schedules are compared with the wall clock at least this often, because that clock can jump. */
+const SWEEP_MS = 1_000;
+
+const MOVED = 'these schedules now tick here, and also at the old site while that accepts writes';
+const WAITING = 'these schedules wait until a user who may write to their topic declares them here';
+const REMOVED =
+  'these schedules are removed here, because the state copied from the source lacks them';
+
+export interface ScheduleShardDeps {
+  readonly nextTime: NextTime;
+  /** Whether this broker knows the topic, live or restorable. */
+  readonly isStored: (topicId: string) => boolean;
+  /** Throws an ApiError if the topic is frozen or mirrored, so that its schedules belong to another site. */
+  readonly checkChangeable: (topicId: string) => void;
+  /** Says why the topic takes no records: it is deleted, frozen or mirrored. */
+  readonly topicProblem: (topicId: string) => string | undefined;
+  /** Says why the schedule's owner may not write to its topic. */
+  readonly ownerProblem: (schedule: Declaration) => string | undefined;
+}
+
+type Call = RequestOf<ScheduleCalls>;
+type Response = ResponseOf<ScheduleCalls>;
+type ScheduleDecision = Decision<Response, ScheduleId>;
+type Result = readonly [response?: Response, records?: CoordinatorRecord[]];
+
+export class ScheduleShard implements Shard<Call, Response, ScheduleId>, Adopter {
+  readonly #deps: ScheduleShardDeps;
+  /** For each schedule with a tick to write: the monotonic time of its next notice. */
+  readonly #noticeMs = new Map<string, number>();
+  /** For each schedule whose last attempt to write has failed: the error's message. */
+  readonly #errors = new Map<string, string>();
+  readonly #table = new Table<StoredSchedule>('schedule', (key, row) => row ?? this.#reset(key));
+  #sweepMs = 0;
+
+  constructor(deps: ScheduleShardDeps) {
+    this.#deps = deps;
+  }
+
+  handle(call: Call, to: CallId, now: Now): ScheduleDecision {
+    try {
+      const [response, records = []] = this.#decide(call, now);
+      return { records, replies: [{ to, outcome: { response } }], notices: [] };
+    } catch (refusal) {
+      if (!(refusal instanceof ApiError)) throw refusal;
+      return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
+    }
+  }
+
+  #decide({ kind, request }: Call, now: Now): Result {
+    if (kind === 'list') return [this.list()];
+    if (kind === 'declare') return this.#declare(request, now);
+    const [table, key] = [this.#table, keyOf(request)];
+    const row = table.rows.get(key);
+    switch (kind) {
+      case 'remove':
+        if (row === undefined || !mayManage(request, row.owner)) return [false];
+        this.#deps.checkChangeable(row.topicId);
+        return [true, table.write(key, undefined)];
+      case 'drop':
+        return [undefined, table.write(key, undefined)];
+      case 'due':
+        return row === undefined || this.#obstacle(row) !== undefined ? [] : this.#due(row, now);
+      case 'begin':
+        if (row !== request.seen)
+          throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', 'the schedule has just changed');
+        return [undefined, table.write(key, begun(row, request.tick, this.#deps.nextTime))];
+      case 'finish':
+        if (row?.pending?.plannedMs !== request.plannedMs) return [];
+        this.#errors.delete(key);
+        return [undefined, table.write(key, { ...row, pending: undefined })];
+      case 'fail':
+        if (row === undefined) return [];
+        this.#errors.set(key, request.problem);
+        this.#noticeMs.set(key, now.monotonicMs + request.waitMs);
+        return [];
+    }
+  }
+
+  #declare(request: Declaration & Manager, now: Now): Result {
+    const { checkChangeable, ownerProblem, nextTime } = this.#deps;
+    const { topicId, name, timing, catchUp, record, owner } = request;
+    const wanted = { topicId, name, timing, catchUp, record, owner };
+    const key = keyOf(wanted);
+    const before = this.#table.rows.get(key);
+    checkChangeable(topicId);
+    if (before === undefined) this.#checkRoom(topicId);
+    else if (isSameDeclaration(before, wanted)) {
+      // A repeat changes only the owner, and only if the schedule has none who may write.
+      const isFirstLogin = before.owner.user === ANONYMOUS_NAME && owner.user !== ANONYMOUS_NAME;
+      if (!isFirstLogin && ownerProblem(before) === undefined) return [dueMs(before)];
+    } else if (!mayManage(request, before.owner)) {
+      const message = `schedule "${name}" belongs to another user: choose another name, or ask for the right "delete" on its topic`;
+      throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
+    }
+    const row = declared(before, wanted, now.wallMs, nextTime);
+    if (row.earlier.length > EARLIER_TIMINGS_MAX) {
+      const message = `schedule "${name}" still owes ticks of ${EARLIER_TIMINGS_MAX} earlier timings: let it catch up, or remove it first`;
+      throw new ApiError('POLICY_VIOLATION', message);
+    }
+    this.#reset(key);
+    this.#sweepMs = now.monotonicMs;
+    return [dueMs(row), this.#table.write(key, row)];
+  }
+
+  #checkRoom(topicId: string): void {
+    const all = [...this.#table.rows.values()];
+    const inTopic = all.filter((row) => row.topicId === topicId);
+    if (all.length < SCHEDULES_MAX && inTopic.length < PER_TOPIC_MAX) return;
+    const message = `a topic can have ${PER_TOPIC_MAX} schedules, and a cluster ${SCHEDULES_MAX}: remove those that you no longer need`;
+    throw new ApiError('POLICY_VIOLATION', message);
+  }
+
+  #due(row: StoredSchedule, { wallMs, monotonicMs }: Now): Result {
+    if (row.pending !== undefined) return [{ schedule: row, plannedMs: dueMs(row) }];
+    const nextMs = nextWantedMs(row, wallMs, this.#deps.nextTime);
+    if (nextMs <= wallMs) return [{ schedule: row, plannedMs: nextMs }];
+    this.#noticeMs.delete(keyOf(row));
+    this.#sweepMs = Math.min(this.#sweepMs, monotonicMs + nextMs - wallMs);
+    return nextMs === row.nextMs
+      ? []
+      : [undefined, this.#table.write(keyOf(row), { ...row, nextMs })];
+  }
+
+  list(): ListedSchedule[] {
+    return [...this.#table.rows].map(([key, row]) => {
+      const { topicId, name, timing, catchUp, owner } = row;
+      const problem = this.#obstacle(row) ?? this.#errors.get(key);
+      return { topicId, name, timing, catchUp, owner, nextMs: dueMs(row), problem };
+    });
+  }
+
+  tick({ wallMs, monotonicMs }: Now): ScheduleDecision {
+    const notices: ScheduleId[] = [];
+    let waitMs = SWEEP_MS;
+    for (const [key, row] of this.#table.rows) {
+      const { topicId, name } = row;
+      // A schedule of an unknown topic gets a notice too, so that the broker can drop it.
+      const isOrphan = !this.#deps.isStored(topicId);
+      if (dueMs(row) > wallMs && !isOrphan) waitMs = Math.min(waitMs, dueMs(row) - wallMs);
+      else if (monotonicMs >= (this.#noticeMs.get(key) ?? 0)) {
+        this.#noticeMs.set(key, monotonicMs + SWEEP_MS);
+        if (isOrphan || this.#obstacle(row) === undefined) notices.push({ topicId, name });
+      }
+    }
+    this.#sweepMs = monotonicMs + waitMs;
+    return { ...NOTHING, notices };
+  }
+
+  /** Gives mirrored topics that are about to become writable the schedules that they have at the source. */
+  *adopt(adoption: Adoption): Steps {
+    const { phase, topics, entries, note } = adoption;
+    if (phase !== 'promoting' && phase !== 'rewinding') return;
+    const stale = new Map([...this.#table.rows].filter(([, row]) => topics.has(row.topicId)));
+    for (const { type: _, ...source } of ofType(entries, 'schedule')) {
+      const topic = targetOf(adoption, source.topicId);
+      if (topic === undefined) continue;
+      const { topicId } = topic;
+      const key = keyOf({ ...source, topicId });
+      // Only the owner's name is trusted. Its roles, address and admin flag are the source's claims.
+      const named = { user: source.owner.user, roles: [], isAdmin: false, host: '', epoch: 0 };
+      const known = stale.get(key)?.owner;
+      const owner = known?.user === named.user ? known : named;
+      const pending = source.pending && { ...source.pending, plan: undefined };
+      const row = { ...source, topicId, owner, pending };
+      stale.delete(key);
+      note(
+        this.#deps.ownerProblem(row) === undefined ? MOVED : WAITING,
+        `${topic.name}/${row.name}`,
+      );
+      yield this.#table.write(key, row);
+    }
+    for (const [key, { topicId, name }] of stale) {
+      note(REMOVED, `${topics.get(topicId)?.name}/${name}`);
+      yield this.#table.write(key, undefined);
+    }
+  }
+
+  #obstacle(row: StoredSchedule): string | undefined {
+    return this.#deps.topicProblem(row.topicId) ?? this.#deps.ownerProblem(row);
+  }
+
+  #reset(key: string): void {
+    this.#noticeMs.delete(key);
+    this.#errors.delete(key);
+  }
+
+  replay({ key, value }: CoordinatorRecord): void {
+    this.#table.replay(utf8Decode(key), value);
+  }
+
+  needsLatest(): boolean {
+    return true;
+  }
+
+  sizes(): StateSizes {
+    return { schedules: this.#table.heapBytes };
+  }
+
+  newState({ kind, request }: Call): NewState | undefined {
+    if (kind !== 'declare') return undefined;
+    const before = this.#table.rows.get(keyOf(request));
+    const grows = request.record.length > (before?.record.length ?? 0);
+    return grows ? { kinds: ['schedules'], code: 'THROTTLED' } : undefined;
+  }
+
+  nextDeadlineMs(): number | undefined {
+    return this.#table.rows.size === 0 ? undefined : this.#sweepMs;
+  }
+
+  loaded(): ScheduleDecision {
+    return NOTHING;
+  }
+
+  topicsChanged(): ScheduleDecision {
+    return NOTHING;
+  }
+
+  /** Does nothing, because this coordinator answers every call at once. */
+  forget(): void {}
+}

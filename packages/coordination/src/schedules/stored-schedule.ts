@@ -1,0 +1,121 @@
+/** A schedule as its coordinator stores it, and the rules for which tick comes next. */
+import { utf8Decode } from '@relevo/base/bytes';
+import type { Actor } from '@relevo/base/rights';
+import { MISSED_AFTER_MS, timingText } from '@relevo/domain/schedules';
+import type { CatchUp, Timing } from '@relevo/domain/schedules';
+
+/** Returns the first time after `afterMs` at which `timing` ticks. */
+export type NextTime = (timing: Timing, afterMs: number) => number;
+
+export interface ScheduleId {
+  readonly topicId: string;
+  readonly name: string;
+}
+
+export interface Owner extends Actor {
+  /** The `userEpoch` of the user's name, which tells a deleted user from a later one of that name. */
+  readonly epoch: number;
+}
+
+export interface Declaration extends ScheduleId {
+  readonly timing: Timing;
+  readonly catchUp: CatchUp;
+  /** The key, value and headers for each tick, encoded as one string. */
+  readonly record: string;
+  readonly owner: Owner;
+}
+
+/** A tick whose record may or may not be in the topic yet. */
+export interface PendingTick {
+  readonly plannedMs: number;
+  readonly partition: number;
+  /** The partition's high watermark before the first attempt, so the record cannot be below it. */
+  readonly fromOffset: number;
+  /** The plan of the tick's keyed send. Mirrors drop it, because its producer id is of another cluster. */
+  readonly plan?: string | undefined;
+  /** The schedule's record when this tick began. It is set only if the schedule was changed since. */
+  readonly record?: string;
+}
+
+/** A row of `__relevo_schedules`. It is stored as JSON, so fields can be added but not changed. */
+export interface StoredSchedule extends Declaration {
+  /** The planned time of the first tick that has not begun. */
+  readonly nextMs: number;
+  /** The latest time at which a tick was planned and has begun, or the timing was set. */
+  readonly reachedMs: number;
+  /** Replaced timings that still owe ticks, oldest first, each with the time of its replacement. */
+  readonly earlier: readonly { readonly timing: Timing; readonly untilMs: number }[];
+  readonly pending?: PendingTick | undefined;
+}
+
+export const keyOf = ({ topicId, name }: ScheduleId): string => `${topicId}/${name}`;
+
+/** Returns the schedule that a record key of `__relevo_schedules` names. Undefined for a masked or unknown key. */
+export function idInKey(key: Uint8Array): ScheduleId | undefined {
+  const [table, topicId = '', name = ''] = utf8Decode(key).split('/');
+  return table === 'schedule' ? { topicId, name } : undefined;
+}
+
+/** The planned time of the first tick that is not known to be written. */
+export const dueMs = ({ pending, nextMs }: StoredSchedule): number => pending?.plannedMs ?? nextMs;
+
+export const isSameDeclaration = (a: Declaration, b: Declaration): boolean =>
+  timingText(a.timing) === timingText(b.timing) && a.catchUp === b.catchUp && a.record === b.record;
+
+/** Creates or changes a schedule. Ticks up to now follow the old timing, and later ones the new. */
+export function declared(
+  before: StoredSchedule | undefined,
+  wanted: Declaration,
+  nowMs: number,
+  nextTime: NextTime,
+): StoredSchedule {
+  if (before === undefined)
+    return { ...wanted, nextMs: nextTime(wanted.timing, nowMs), reachedMs: nowMs, earlier: [] };
+  const { timing, record, earlier, pending, nextMs } = before;
+  const changed = { ...before, ...wanted, pending: pending && { record, ...pending } };
+  if (timingText(timing) === timingText(wanted.timing)) return changed;
+  // An earlier coordinator's clock may have been ahead of this one, and its ticks must not repeat.
+  const untilMs = Math.max(nowMs, before.reachedMs);
+  if (nextMs <= untilMs)
+    return { ...changed, reachedMs: untilMs, earlier: [...earlier, { timing, untilMs }] };
+  return { ...changed, reachedMs: untilMs, earlier: [], nextMs: nextTime(wanted.timing, untilMs) };
+}
+
+/** Marks a tick as pending, and plans the one after it. */
+export function begun(
+  schedule: StoredSchedule,
+  pending: PendingTick,
+  nextTime: NextTime,
+): StoredSchedule {
+  if (schedule.pending !== undefined) return { ...schedule, pending };
+  const reachedMs = Math.max(schedule.reachedMs, pending.plannedMs);
+  const nextMs = tickAfter(schedule, pending.plannedMs, nextTime);
+  const earlier = schedule.earlier.filter(({ untilMs }) => untilMs >= nextMs);
+  return { ...schedule, pending, reachedMs, nextMs, earlier };
+}
+
+/** Returns the planned time of the next tick to write, leaving out the missed ticks that `catchUp` drops. */
+export function nextWantedMs(schedule: StoredSchedule, nowMs: number, nextTime: NextTime): number {
+  const missedUpToMs = Math.floor(nowMs) - MISSED_AFTER_MS - 1;
+  if (schedule.catchUp === 'all' || schedule.nextMs > missedUpToMs) return schedule.nextMs;
+  if (schedule.catchUp === 'none') return tickAfter(schedule, missedUpToMs, nextTime);
+  // Find the latest missed tick by bisection, because millions may have been missed.
+  let latestMs = schedule.nextMs;
+  for (let highMs = missedUpToMs; latestMs < highMs;) {
+    const middleMs = Math.floor((latestMs + highMs) / 2);
+    const tickMs = tickAfter(schedule, middleMs, nextTime);
+    if (tickMs <= highMs) latestMs = tickMs;
+    else highMs = middleMs;
+  }
+  return latestMs;
+}
+
+function tickAfter(schedule: StoredSchedule, afterMs: number, nextTime: NextTime): number {
+  let fromMs = afterMs;
+  for (const { timing, untilMs } of schedule.earlier) {
+    const tickMs = nextTime(timing, fromMs);
+    if (tickMs <= untilMs) return tickMs;
+    fromMs = Math.max(fromMs, untilMs);
+  }
+  return nextTime(schedule.timing, fromMs);
+}

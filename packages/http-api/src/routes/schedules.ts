@@ -1,0 +1,33 @@
+import { CATCH_UPS } from '@relevo/domain/schedules';
+import { z } from 'zod';
+import { boolean, name, number, short, string } from '../route.ts';
+import type { Route } from '../route.ts';
+
+const schedule = z.object({
+  topic: string,
+  name: string,
+  everyMs: number.optional(),
+  cron: string.optional(),
+  timeZone: string.optional(),
+  catchUp: z.enum(CATCH_UPS).describe('Which ticks are written when they are over a minute late.'),
+  owner: string.describe('The user with whose rights the records are written.'),
+  nextMs: number.describe('The planned time of the first unwritten tick, in ms since 1970.'),
+  problem: string.optional().describe('Why the schedule cannot write now.'),
+});
+
+export const SCHEDULE_ROUTES = {
+  listSchedules: {
+    method: 'GET',
+    path: '/v1/schedules',
+    summary: 'Your own schedules, and those of topics that you may delete',
+    input: z.strictObject({ topic: short.default('').describe('Default: all topics.') }),
+    output: z.object({ schedules: z.array(schedule) }),
+  },
+  removeSchedule: {
+    method: 'DELETE',
+    path: '/v1/schedules/{topic}/{name}',
+    summary: 'Remove a schedule',
+    input: z.strictObject({ topic: name, name }),
+    output: z.object({ removed: boolean.describe('False if you have no such schedule.') }),
+  },
+} as const satisfies Record<string, Route>;

@@ -1,0 +1,11 @@
+import type { SCHEDULE_ROUTES } from '@relevo/http-api/routes/schedules';
+import type { Handlers, HttpDoorDeps } from '../call.ts';
+
+export const scheduleHandlers = ({
+  schedules,
+}: HttpDoorDeps): Handlers<typeof SCHEDULE_ROUTES> => ({
+  listSchedules: async ({ topic }, { caller }) => ({
+    schedules: await schedules.list(caller, topic),
+  }),
+  removeSchedule: async (named, { caller }) => ({ removed: await schedules.remove(caller, named) }),
+});

@@ -1,0 +1,66 @@
+/** Both ends of the calls from any broker to the coordinator of schedules. */
+import { ApiError } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import type {
+  ListedSchedule,
+  Manager,
+  ScheduleCalls,
+} from '@relevo/coordination/schedules/schedule-calls';
+import type { Declaration, ScheduleId } from '@relevo/coordination/schedules/stored-schedule';
+import { CATCH_UPS } from '@relevo/domain/schedules';
+import {
+  SchedulePeersService as methods,
+  peerSchedule,
+  scheduleAnswer,
+  scheduleTiming,
+} from '@relevo/rpc/gen/cluster/schedule-peers';
+import type { PeerSchedule } from '@relevo/rpc/gen/cluster/schedule-peers';
+import type { BrokerCalls } from '../peers/broker-calls.ts';
+import type { Coordinators } from './coordinators.ts';
+
+const DEADLINE_MS = 6_000;
+
+type Fields = Declaration & Manager & ListedSchedule;
+
+export interface SchedulePeers {
+  declare(request: Declaration & Manager): Promise<number>;
+  remove(request: ScheduleId & Manager): Promise<boolean>;
+  list(): Promise<ListedSchedule[]>;
+  readonly routes: () => Route[];
+}
+
+export function schedulePeers(
+  coordinator: Coordinators<ScheduleCalls, ScheduleId>,
+  brokerCalls: BrokerCalls,
+): SchedulePeers {
+  const call = async (method: typeof methods.list, request: Partial<Fields>) => {
+    const { brokerId } = await coordinator.locate('schedules');
+    return brokerCalls.call(brokerId, method, toWire(request), DEADLINE_MS);
+  };
+  return {
+    declare: async (request) => (await call(methods.declare, request)).nextMs,
+    remove: async (request) => (await call(methods.remove, request)).removed,
+    list: async () => (await call(methods.list, {})).schedules.map(fromWire),
+    routes: () => [
+      route(methods.declare, async (request) =>
+        scheduleAnswer({ nextMs: await coordinator.callShard(0, 'declare', fromWire(request)) }),
+      ),
+      route(methods.remove, async (request) =>
+        scheduleAnswer({ removed: await coordinator.callShard(0, 'remove', fromWire(request)) }),
+      ),
+      route(methods.list, async () =>
+        scheduleAnswer({ schedules: (await coordinator.callShard(0, 'list', null)).map(toWire) }),
+      ),
+    ],
+  };
+}
+
+const toWire = (fields: Partial<Fields>): PeerSchedule =>
+  peerSchedule({ catchUp: 'latest', ...fields, timing: scheduleTiming(fields.timing) });
+
+function fromWire({ owner, timing, ...fields }: PeerSchedule): Fields {
+  const catchUp = CATCH_UPS.find((one) => one === fields.catchUp);
+  if (owner && timing && catchUp) return { ...fields, owner, timing, catchUp };
+  throw new ApiError('INVALID_REQUEST', 'a schedule lacks its owner, timing or catchUp');
+}

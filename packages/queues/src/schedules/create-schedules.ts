@@ -1,0 +1,75 @@
+/** Builds the service for schedules, their coordinator, and the writer of their ticks. */
+import { brokerId, uuid } from '@relevo/base/ids';
+import { JOBS_LEVEL } from '@relevo/controller/features';
+import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { checkAllowed, refusalByState } from '@relevo/controller/topic-state';
+import type { ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
+import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
+import type { ScheduleShardDeps } from '@relevo/coordination/schedules/schedule-shard';
+import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
+import type { Component } from '@relevo/node/component';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
+import { schedulePeers } from '@relevo/node/coordinators/schedule-peers';
+import { localShardCall } from '@relevo/node/peers/calls/local-shard-call';
+import { ownerMayWrite } from '@relevo/services/core/owners';
+import { Schedules } from './schedules.ts';
+import type { SchedulesDeps } from './schedules.ts';
+import { TickWriter } from './tick-writer.ts';
+import type { TickWriterDeps } from './tick-writer.ts';
+import { nextTime } from './timing.ts';
+
+type Deps = CoordinatorsDeps & Omit<SchedulesDeps & TickWriterDeps, 'coordinator' | 'peers'>;
+
+export function createSchedules(
+  config: NodeConfig,
+  deps: Deps,
+): { readonly schedules: Schedules; readonly component: Component } {
+  const replicationSetting = 'offsets.topic.replication.factor';
+  const rules = rulesOf(deps);
+  let shard: ScheduleShard | undefined;
+  const coordinator: TickWriterDeps['coordinator'] = new Coordinators(deps, {
+    call: localShardCall<ScheduleCalls>(SCHEDULES_TOPIC),
+    brokerId: brokerId(config['node.id']),
+    level: JOBS_LEVEL,
+    partitions: 1,
+    replicationFactor: config[replicationSetting],
+    segmentBytes: config['offsets.topic.segment.bytes'],
+    names: { feature: 'schedules', key: 'service', replicationSetting },
+    newShard: () => (shard = new ScheduleShard(rules)),
+    lost: () => (shard = undefined),
+    notify: (id) => void writer.writeDue(id),
+  });
+  const writer = new TickWriter({ ...deps, coordinator });
+  const peers = schedulePeers(coordinator, deps.brokerCalls);
+  const countFailing = (): number =>
+    (shard?.list() ?? []).filter((one) => one.problem && !rules.topicProblem(one.topicId)).length;
+  deps.metrics.measure(
+    'relevo_schedules_failing',
+    'Schedules that cannot write, other than those of deleted, frozen or mirrored topics',
+    () => [{ labels: {}, value: countFailing() }],
+  );
+  return {
+    schedules: new Schedules({ ...deps, coordinator, peers }),
+    component: { name: 'schedules', routes: peers.routes, stop: () => coordinator.stop() },
+  };
+}
+
+const rulesOf = ({ image, access }: Deps): ScheduleShardDeps => ({
+  nextTime,
+  isStored: (topicId) => image().storedTopics.has(uuid(topicId)),
+  checkChangeable: (topicId) => checkAllowed(image(), topicId, 'append', 'change its schedules'),
+  topicProblem: (topicId) =>
+    image().topicsById.has(uuid(topicId))
+      ? refusalByState(image(), topicId, 'append', 'run its schedules here')?.message
+      : 'its topic is deleted: restore the topic, or remove the schedule',
+  ownerProblem({ topicId, owner }) {
+    const topic = image().topicsById.get(uuid(topicId))?.name ?? '';
+    if (userEpoch(image(), owner.user) > owner.epoch)
+      return `its owner "${owner.user}" was deleted: declare the schedule again`;
+    return ownerMayWrite(access, owner, topic)
+      ? undefined
+      : `its owner "${owner.user}" lacks the right "write" on topic "${topic}": grant it, or declare the schedule as another user`;
+  },
+});

@@ -1,0 +1,140 @@
+/** Declares, lists and removes schedules for clients of any protocol. */
+import { ApiError } from '@relevo/base/errors';
+import { uuid } from '@relevo/base/ids';
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { lastNameOf } from '@relevo/controller/topic-image';
+import { mayManage } from '@relevo/coordination/schedules/schedule-calls';
+import type { Manager } from '@relevo/coordination/schedules/schedule-calls';
+import { CATCH_UPS } from '@relevo/domain/schedules';
+import type { Schedule, Timing } from '@relevo/domain/schedules';
+import type { SchedulePeers } from '@relevo/node/coordinators/schedule-peers';
+import type { Access } from '@relevo/services/core/access';
+import { actorOf } from '@relevo/services/core/caller';
+import type { Caller } from '@relevo/services/core/caller';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import type { RetryDeps } from '@relevo/services/core/failover-retries';
+import { portionsOf } from '@relevo/services/relay/portions';
+import type { PlainRecord } from '@relevo/services/relay/records';
+import { storedRecord, tickRecord } from './tick-record.ts';
+import type { TickWriterDeps } from './tick-writer.ts';
+import { checkedTiming } from './timing.ts';
+
+/** A name begins with no dot or dash, so that it can be a part of a URL and an argument of a command. */
+const NAME = /^\w[\w.:-]{0,199}$/;
+
+type Named = Pick<Schedule, 'topic' | 'name'>;
+
+interface NewSchedule extends Named, Timing, Pick<PlainRecord, 'key' | 'value' | 'headers'> {
+  readonly catchUp?: string | undefined;
+}
+
+export interface SchedulesDeps
+  extends RetryDeps, Pick<TickWriterDeps, 'image' | 'freshness' | 'relay' | 'coordinator'> {
+  readonly access: Access;
+  readonly peers: SchedulePeers;
+}
+
+export class Schedules {
+  readonly #deps: SchedulesDeps;
+
+  constructor(deps: SchedulesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Creates or changes a schedule. Returns the planned time of its first unwritten tick. */
+  async declare(caller: Caller, wanted: NewSchedule): Promise<number> {
+    const { access, image, freshness, relay, clock } = this.#deps;
+    const { name } = wanted;
+    access.check(caller, 'declareSchedule', 'topic', wanted.topic);
+    if (!NAME.test(name)) {
+      const message = `the name ${JSON.stringify(name.slice(0, 200))} is not valid: use 1 to 200 letters, digits and . _ : -, and begin with a letter or digit`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    const catchUp = CATCH_UPS.find((one) => one === (wanted.catchUp ?? 'latest'));
+    if (catchUp === undefined)
+      throw new ApiError('INVALID_REQUEST', `catchUp must be one of ${CATCH_UPS.join(', ')}`);
+    const [timing, record] = [checkedTiming(wanted), storedRecord(wanted)];
+    await freshness.untilCurrent();
+    if (levelOf(image().features, METADATA_VERSION) < JOBS_LEVEL) {
+      const message = `schedules need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+      throw new ApiError('UNSUPPORTED_VERSION', message);
+    }
+    const topic = await relay.producer.topic(wanted.topic);
+    if (topic.internal)
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `only brokers write to the internal topic "${topic.name}"`,
+      );
+    // Check the record's size and schema now, so that the caller need not wait for a tick to fail.
+    const records = [tickRecord(record, name, clock.wallMs())];
+    portionsOf(topic.name, records, relay.producer.layoutOf(topic));
+    const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
+    if (refusal !== undefined) throw refusal;
+    const declaration = { topicId: topic.id, name, timing, catchUp, record };
+    const outcome = withRetries(this.#deps, () =>
+      this.#deps.peers.declare({
+        ...declaration,
+        ...this.#managerOf(caller, topic.name),
+      }),
+    );
+    return access.audited(
+      caller,
+      'declareSchedule',
+      { topic: topic.name, name, ...timing },
+      outcome,
+    );
+  }
+
+  /** Lists the schedules that the caller may manage, of one topic or (for '') of all, by topic and name. */
+  async list(caller: Caller, only: string): Promise<Schedule[]> {
+    const { access, image } = this.#deps;
+    const all = (await this.#isUsed())
+      ? await withRetries(this.#deps, () => this.#deps.peers.list())
+      : [];
+    const shown = all.flatMap(({ topicId, timing, owner, name, catchUp, nextMs, problem }) => {
+      const stored = image().storedTopics.get(uuid(topicId));
+      const topic = stored && lastNameOf(stored);
+      if (topic === undefined || (only !== '' && topic !== only)) return [];
+      // An owner who has lost all rights on the topic still sees the schedule, and so why it waits.
+      const isVisible =
+        mayManage(this.#managerOf(caller, topic), owner) &&
+        (owner.user !== ANONYMOUS_NAME || access.allows(caller, 'describeTopic', 'topic', topic));
+      return isVisible
+        ? { topic, name, ...timing, catchUp, owner: owner.user, nextMs, problem }
+        : [];
+    });
+    return shown.sort((a, b) => (`${a.topic} ${a.name}` < `${b.topic} ${b.name}` ? -1 : 1));
+  }
+
+  /** Removes a schedule, also from deleted topics of that name. Returns whether the caller had one. */
+  async remove(caller: Caller, { topic, name }: Named): Promise<boolean> {
+    const { access, image } = this.#deps;
+    const manager = this.#managerOf(caller, topic);
+    if (!manager.mayDeleteTopic) access.check(caller, 'removeSchedule', 'topic', topic);
+    if (!NAME.test(name) || !(await this.#isUsed())) return false;
+    const removals = [...image().storedTopics.values()]
+      .filter((one) => lastNameOf(one) === topic)
+      .map(({ id }) =>
+        withRetries(this.#deps, () => this.#deps.peers.remove({ topicId: id, name, ...manager })),
+      );
+    const outcome = Promise.all(removals).then((removed) => removed.includes(true));
+    return access.audited(caller, 'removeSchedule', { topic, name }, outcome);
+  }
+
+  /** Whether the cluster has ever had a schedule. A call to the coordinator would create its topic. */
+  async #isUsed(): Promise<boolean> {
+    await this.#deps.freshness.untilCurrent();
+    return this.#deps.coordinator.topic !== undefined;
+  }
+
+  #managerOf(caller: Caller, topic: string): Manager {
+    const { access, image } = this.#deps;
+    const actor = actorOf(caller);
+    return {
+      owner: { ...actor, epoch: userEpoch(image(), actor.user) },
+      mayDeleteTopic: access.allows(caller, 'deleteTopic', 'topic', topic),
+    };
+  }
+}

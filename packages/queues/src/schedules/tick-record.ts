@@ -1,0 +1,63 @@
+/** The record that a schedule writes. It is stored as JSON, with its bytes in base64. */
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { TICK_HEADERS } from '@relevo/domain/schedules';
+import type { PlainRecord } from '@relevo/services/relay/records';
+import { base64, fromBase64 } from '@relevo/services/security/passwords';
+
+const RECORD_BYTES_MAX = 16 * 1024;
+const HEADERS_MAX = 100;
+
+interface Stored {
+  readonly key?: string;
+  readonly value?: string;
+  readonly headers: readonly { readonly key: string; readonly value?: string }[];
+}
+
+/** Returns the stored form of a schedule's record. Throws an ApiError if it is too large or has a reserved header. */
+export function storedRecord({ key, value, headers = [] }: PlainRecord): string {
+  const parts = [key, value, ...headers.flatMap((one) => [utf8Encode(one.key), one.value])];
+  const bytes = parts.reduce((sum, part) => sum + (part?.length ?? 0), 0);
+  if (bytes > RECORD_BYTES_MAX || headers.length > HEADERS_MAX) {
+    const message = `a schedule's record can have ${RECORD_BYTES_MAX} bytes and ${HEADERS_MAX} headers, not ${bytes} and ${headers.length}`;
+    throw new ApiError('MESSAGE_TOO_LARGE', message);
+  }
+  const reserved = headers.find((one) => Object.values<string>(TICK_HEADERS).includes(one.key));
+  if (reserved !== undefined)
+    throw new ApiError(
+      'INVALID_REQUEST',
+      `the cluster sets the header ${reserved.key}: leave it out`,
+    );
+  return JSON.stringify({
+    key: key && base64(key),
+    value: value && base64(value),
+    headers: headers.map((one) => ({ key: one.key, value: one.value && base64(one.value) })),
+  });
+}
+
+export function tickRecord(stored: string, schedule: string, plannedMs: number): PlainRecord {
+  // The cast is safe, because `storedRecord` has made the text.
+  const { key, value, headers } = JSON.parse(stored) as Stored;
+  return {
+    key: bytesOf(key),
+    value: bytesOf(value),
+    headers: [
+      ...headers.map((one) => ({ key: one.key, value: bytesOf(one.value) })),
+      { key: TICK_HEADERS.schedule, value: utf8Encode(schedule) },
+      { key: TICK_HEADERS.time, value: utf8Encode(String(plannedMs)) },
+    ],
+  };
+}
+
+export function isTick(
+  { headers = [] }: PlainRecord,
+  schedule: string,
+  plannedMs: number,
+): boolean {
+  const has = (name: string, text: string): boolean =>
+    headers.some(({ key, value }) => key === name && value && utf8Decode(value) === text);
+  return has(TICK_HEADERS.schedule, schedule) && has(TICK_HEADERS.time, String(plannedMs));
+}
+
+const bytesOf = (text: string | undefined): Uint8Array | undefined =>
+  text === undefined ? undefined : fromBase64(text);

@@ -1,0 +1,21 @@
+/** Handlers for the gRPC service `Schedules`. */
+import { route } from '@relevo/base/ports';
+import type { Component } from '@relevo/node/component';
+import type { Schedules } from '@relevo/queues/schedules/schedules';
+import { SchedulesService, scheduleSummary } from '@relevo/rpc/gen/client/schedules';
+import { grpcCaller } from './grpc-caller.ts';
+
+export const schedulesOverGrpc = (schedules: Schedules): Component => ({
+  name: 'schedules over gRPC',
+  routes: () => [
+    route(SchedulesService.declareSchedule, async (request, context) => ({
+      nextMs: await schedules.declare(grpcCaller(context), request),
+    })),
+    route(SchedulesService.listSchedules, async ({ topic }, context) => ({
+      schedules: (await schedules.list(grpcCaller(context), topic)).map(scheduleSummary),
+    })),
+    route(SchedulesService.removeSchedule, async (request, context) => ({
+      removed: await schedules.remove(grpcCaller(context), request),
+    })),
+  ],
+});
