@@ -18,7 +18,8 @@ import type { Rig } from '../workloads/rig.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 
-const IDS = 30;
+const ROUNDS = 2;
+const IDS_PER_ROUND = 10;
 const SENDERS = ['sender-0', 'sender-1', 'sender-2'];
 
 /** An acknowledged record. Its value is also its id, if it has one. */
@@ -33,29 +34,39 @@ export const recordIdsRun: Scenario = scripted(
   async ({ world, prng, start }) => {
     const rig = await start();
     const { cluster, client } = rig;
-    await client.admin.createTopic({ topic: TOPIC, partitions: 2 });
+    // With a minimum of 3, an outage holds up the records while their ids can still be claimed.
+    const config = { 'min.insync.replicas': prng.pick([2, 3, 3]) };
+    await client.admin.createTopic({ topic: TOPIC, partitions: 2, config });
     // The first id creates the coordinators' topic, which needs all brokers.
     await client.producer().send({ topic: TOPIC, id: 'first', value: 'first' });
+    // Each round releases more ids just before its outage, which then hits sends in flight, or during it.
+    const releases: (() => void)[] = [];
+    const rounds = Array.from(
+      { length: ROUNDS },
+      () => new Promise<void>((release) => releases.push(release)),
+    );
     const lives: Sent[][] = [];
     const running = new Map<string, Promise<void>>();
     const boot = (name: string): void => {
       const sent: Sent[] = [];
-      const done = sendAll(rig, name, prng.split(`life ${lives.push(sent)}`), sent);
+      const done = sendAll(rig, name, prng.split(`life ${lives.push(sent)}`), { rounds, sent });
       running.set(
         name,
         done.catch((error: unknown) => world.fail(error)),
       );
     };
     SENDERS.forEach(boot);
-    for (let round = prng.integer(1, 3); round > 0; round--) {
-      await world.sleep(prng.between(10, 200));
+    for (const release of releases) {
+      await world.sleep(300);
+      void world.sleep(prng.pick([0, 300])).then(release);
+      await world.sleep(prng.between(0, 15));
       if (prng.chance(0.3)) {
         const name = prng.pick(SENDERS);
         await world.process(name).kill({ unsynced: 'keep' });
         boot(name);
       }
       const kind = prng.pick(['kill', 'powerCut', 'pause'] as const);
-      await outage(cluster, prng.pick(cluster.ids), kind, prng.between(100, 2_500));
+      await outage(cluster, prng.pick(cluster.ids), kind, prng.between(400, 2_000));
     }
     await world.within('every send succeeds', 2 * WITHIN_MS, Promise.all(running.values()));
     const other = { topic: TOPIC, id: 'first', value: 'other' };
@@ -76,7 +87,7 @@ async function sendAll(
   { world, cluster }: Rig,
   name: string,
   prng: Prng,
-  sent: Sent[],
+  { rounds, sent }: { readonly rounds: readonly Promise<void>[]; readonly sent: Sent[] },
 ): Promise<void> {
   const client = await connectClient(world, name, cluster.addresses);
   const producer = client.producer({
@@ -84,10 +95,15 @@ async function sendAll(
     receiptTokens: true,
   });
   const { incarnation } = world.process(name);
-  for (let next = 0; next < IDS;) {
+  const ids = ROUNDS * IDS_PER_ROUND;
+  for (let next = 0; next < ids;) {
+    const round = Math.floor(next / IDS_PER_ROUND);
+    await rounds[round];
+    if (world.process(name).incarnation !== incarnation) return;
     const records = [];
-    for (const end = Math.min(IDS, next + prng.integer(1, 6)); next < end; next++) {
-      const [id, key] = [`id-${next}`, ['a', 'a', 'd', null][next % 4] ?? null];
+    const end = Math.min((round + 1) * IDS_PER_ROUND, next + prng.integer(1, 8));
+    for (; next < end; next++) {
+      const [id, key] = [`id-${next}`, ['a', 'a', 'a', 'd', null][next % 5] ?? null];
       records.push({ topic: TOPIC, key, value: id, id, deliverAt: world.nowMs });
       if (prng.chance(0.2))
         records.push({ topic: TOPIC, key, value: `${name}/${incarnation}/${next}` });
