@@ -6,7 +6,7 @@
         const isInherited = leaderEpoch > 0 && isLimited(term, group);
       wrong: |-
         const isInherited = false;
-  caughtBy: { scenario: rate-limit, seed: 1 }
+  caughtBy: { scenario: rate-limit, seed: 4 }
   says: S5
 
 - name: rate-permits-never-expire
@@ -17,7 +17,7 @@
         share.deliver(grant, isLate ? 0 : endOffset);
       wrong: |-
         share.deliver(grant, endOffset);
-  caughtBy: { scenario: rate-limit, seed: 1 }
+  caughtBy: { scenario: rate-limit, seed: 26 }
   says: S5
 
 - name: rate-whole-batches
@@ -28,5 +28,5 @@
         this.request.isStrict || permitted < Infinity;
       wrong: |-
         this.request.isStrict;
-  caughtBy: { scenario: rate-limit, seed: 1 }
+  caughtBy: { scenario: rate-limit, seed: 4 }
   says: S5

@@ -7,6 +7,7 @@ import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { report } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
+import { hostOf } from '../cluster/simulated-cluster.ts';
 import { Faults } from '../faults/aimed-faults.ts';
 import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
 import { recordLeader } from '../workloads/queues/leader-recorder.ts';
@@ -75,6 +76,12 @@ export const rateLimitRun: Scenario = staged(async (world) => {
     await untilHealthy();
   }
 
+  // Ordered jobs wait for a write after they have got their permits.
+  if (isOrdered && prng.chance(0.7)) {
+    await stallWrites(cluster);
+    await untilHealthy();
+  }
+
   stage.phase = 'ending';
   const [healedMs, gaps] = [world.nowMs, Math.ceil(1_500 / gapMs)];
   const isAtRate = (): boolean => {
@@ -125,6 +132,18 @@ async function kill(cluster: CheckedCluster, id: number, prng: Prng): Promise<vo
   await cluster.process(id).kill({ unsynced: 'keep' });
   await cluster.world.sleep(prng.between(50, 1_500));
   cluster.boot(id);
+}
+
+/** Cuts the share coordinator off from a follower. It still issues permits, but commits nothing for a while. */
+async function stallWrites(cluster: CheckedCluster): Promise<void> {
+  const { world, ids } = cluster;
+  await world.sleep(1_500);
+  const coordinator = cluster.leaderOf(`${SHARE_STATE_TOPIC}-0`)?.broker ?? 0;
+  const controller = cluster.node(coordinator)?.quorum()?.controllerId;
+  const follower = ids.find((id) => id !== coordinator && id !== controller) ?? 0;
+  const undo = world.cut(hostOf(coordinator), [hostOf(follower)]);
+  await world.sleep(2_500);
+  undo();
 }
 
 /** When leaders have sent jobs, except for the jobs that workers have given back unstarted. */
