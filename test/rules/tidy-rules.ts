@@ -319,7 +319,7 @@ const BROKER_FOLDERS: Readonly<Record<string, readonly string[]>> = {
   ],
   services: ['core', 'security', 'schemas', 'relay'],
   transactions: ['coordinator', 'services'],
-  queues: ['shares', 'services', 'schedules'],
+  queues: ['rate', 'shares', 'services', 'schedules'],
   mqtt: ['services', 'door'],
   'http-server': ['stateless', 'inspection', 'door'],
   server: ['mirrors', 'grpc'],

@@ -5,14 +5,20 @@
  * its predecessor has emptied them at the last moment of its lease.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { Clock } from '@relevo/base/ports';
 import { jobsPerMsOf, shareSettingsOf } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { PermitBucket } from '@relevo/coordination/shares/permit-bucket';
 import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
 import { SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
-import type { ShareDeps } from '../shares/share-deps.ts';
+import type { LogQuery, PartitionIo } from '@relevo/replicas/partition-io';
 
-export type IssuerDeps = Pick<ShareDeps, 'clock' | 'image' | 'partitions' | 'deliveryLease'>;
+export interface IssuerDeps {
+  readonly clock: Clock;
+  readonly image: () => ClusterImage;
+  readonly partitions: PartitionIo;
+  readonly deliveryLease: { readonly durationMs: number; isHeld(at: LogQuery): boolean };
+}
 
 /** This broker's leadership of one partition of `__share_group_state`. `groupSettings` are those at its start. */
 interface Term extends Pick<ClusterImage, 'groupSettings'> {

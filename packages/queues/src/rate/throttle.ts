@@ -4,23 +4,21 @@
  * that a worker waits for, uses the permits at once, and gives the rest back with the next poll.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { TimerHandle } from '@relevo/base/ports';
+import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { jobsPerMsOf } from '@relevo/controller/group-config';
+import type { ShareSettings } from '@relevo/controller/group-config';
 import { POLL_MAX_MS, POLL_MIN_MS, capacityOf } from '@relevo/coordination/shares/permit-bucket';
 import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
 import type { AcquireRequest } from '@relevo/node/peers/calls/queues';
-import type { ShareDeps } from '../shares/share-deps.ts';
 import { Permits } from './permits.ts';
 
 const RETRY_MS = 50;
 /** One warning is logged for this many consecutive polls that fail. */
 const FAILURES_PER_WARNING = 100;
 
-export interface ThrottleDeps extends Pick<
-  ShareDeps,
-  'clock' | 'timers' | 'logger' | 'settingsOf'
-> {
+export interface ThrottleDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+  readonly settingsOf: (group: string) => ShareSettings;
   readonly poll: (request: Omit<PermitPoll, 'broker'>) => Promise<PermitAnswer>;
 }
 
