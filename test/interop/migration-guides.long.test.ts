@@ -22,6 +22,7 @@ const PROGRAMS = {
   'after.mts': 'from-kafkajs.md',
   'main.ts': 'from-nestjs.md',
   'repeat.mts': 'from-bullmq.md',
+  'calls.mts': 'from-bullmq.md',
   'worker.mts': 'from-bullmq.md',
   'add-once.mts': 'from-bullmq.md',
   'add.mts': 'from-bullmq.md',
@@ -138,6 +139,12 @@ test('NestJS handles an event, and replies to a request', async () => {
     .poll(() => lines, WAIT)
     .toEqual(expect.arrayContaining(['placed 1', 'price { cents: 500 }']));
   expect((await relevo.admin.describeGroup('shop-server')).members).toHaveLength(1);
+});
+
+test('a job is cancelled, and another one is postponed twice and then found among the failed', async () => {
+  const calls = start('calls.mjs');
+  await calls.ended;
+  expect(calls.lines).toEqual(['cancelled', 'attempt 1: status 404']);
 });
 
 test("the worker that replaces BullMQ's retries, stores a result, and rejects", async () => {

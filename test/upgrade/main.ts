@@ -21,6 +21,7 @@ import { recordDelivery } from './delivery.ts';
 import { recordFailover } from './failover.ts';
 import { recordMirror } from './mirrors.ts';
 import { recordMoves } from './moves.ts';
+import { recordLastingJobs } from './lasting-jobs.ts';
 import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
 import { recordOwners } from './owners.ts';
 import { recordIds } from './record-ids.ts';
@@ -94,6 +95,7 @@ try {
   }));
   records.push(await recordIds(relevo));
   await recordDelivery(relevo);
+  await recordLastingJobs(relevo);
   await recordUndo(relevo);
   await recordSchedules(relevo);
   await recordSchemas(relevo);
@@ -127,6 +129,7 @@ try {
     deleted: ['deleted'],
     committed,
     hasDelivery: true,
+    hasLastingJobs: true,
     hasMoves: true,
     hasSecurity: true,
     hasRateLimit: true,

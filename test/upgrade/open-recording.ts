@@ -10,6 +10,7 @@ import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
 import { FAILOVER, readFailover } from './failover.ts';
 import { MIRROR, readMirror } from './mirrors.ts';
 import { MOVES, finishMoves } from './moves.ts';
+import { LASTING_JOBS, LASTING_TOPIC, readLastingJobs } from './lasting-jobs.ts';
 import { MQTT, readMqtt } from './mqtt.ts';
 import { OWNERS } from './owners.ts';
 import { LONG_IDS, checkIds } from './record-ids.ts';
@@ -78,7 +79,8 @@ export async function openRecording(name: string): Promise<void> {
     const topics = (await relevo.admin.listTopics())
       .map(({ topic }) => topic)
       .filter((topic) => !topic.startsWith('__'));
-    const delivery = earlier.hasDelivery === true ? DELIVERY_TOPICS : [];
+    const delivery = earlier.hasDelivery === true ? [...DELIVERY_TOPICS] : [];
+    if (earlier.hasLastingJobs === true) delivery.push(LASTING_TOPIC);
     const mqtt = earlier.hasMqtt === true ? ['mqtt'] : [];
     const ticks = earlier.hasSchedules === true ? ['ticks'] : [];
     const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
@@ -98,6 +100,8 @@ export async function openRecording(name: string): Promise<void> {
       expect(committed).toEqual(earlier.committed);
     }
     if (earlier.hasDelivery === true) expect(await readDelivery(relevo)).toEqual(DELIVERY);
+    if (earlier.hasLastingJobs === true)
+      expect(await readLastingJobs(relevo)).toEqual(LASTING_JOBS);
     if (earlier.hasSecurity === true)
       expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
     if (earlier.hasMqtt === true)

@@ -43,6 +43,8 @@ export interface RecordedCluster {
   readonly hasMoves?: boolean;
   /** Whether it has what `recordSecurity` writes. Missing in versions without users. */
   readonly hasSecurity?: boolean;
+  /** Whether it has what `recordLastingJobs` writes. */
+  readonly hasLastingJobs?: boolean;
   /** Whether it has what `recordMqtt` writes. Missing in versions without MQTT. */
   readonly hasMqtt?: boolean;
   /** See `rate-limit.ts`. */

@@ -78,6 +78,10 @@ describe('queue', () => {
     await ok(['queue', 'pause', 'helpers']);
     expect(await json(['queue', 'lag'])).toMatchObject([{ isPaused: true, lag: 1, delayed: 1 }]);
     await ok(['queue', 'resume', 'helpers']);
+    expect(await ok(['queue', 'failed', 'helpers'])).toBe('no failed jobs\n');
+    expect(await ok(['queue', 'cancel', 'helpers', 'chores', '0', '0'])).toBe(
+      'job 0 of chores-0 is cancelled, and will not run\n',
+    );
     await vi.waitFor(
       () => ok(['queue', 'reset', 'helpers', '--to', 'latest', '--execute']),
       30_000,

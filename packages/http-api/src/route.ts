@@ -156,6 +156,7 @@ export const skipped = z
 export const job = z.object({
   offset: number,
   state: z.enum(['unknown', 'waiting', 'delayed', 'held', 'accepted', 'failed', 'done']),
+  isCancelled: boolean.optional().describe('True for a `done` job that was cancelled.'),
   attempts: number.describe('0: none, or not known any more.'),
   deliverAtMs: number.optional(),
   holder: string.optional(),

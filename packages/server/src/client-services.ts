@@ -372,7 +372,7 @@ function buildQueues(
   const queueSettings = new QueueSettings(config, { ...env, controller, admin, freshness });
   const queueDeps = { ...env, access, freshness, shares, queueSettings };
   const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
-  const queues = new QueueAdmin({ ...queueDeps, groups, offsets });
+  const queues = new QueueAdmin({ ...workerDeps, offsets });
   const workers = new Workers(config['group.consumer.disconnect.grace.ms'], workerDeps);
   const sharesOfLeaders = new SharesOfLeaders({ ...env, nodeId, brokerCalls, shares, fetchBudget });
   const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], {

@@ -53,6 +53,32 @@ async function work(stage: Stage, options = {}, fails?: (job: number) => boolean
   return jobs;
 }
 
+eachMove(
+  'cancelled jobs, also those that the queue has not read, never run after a %s',
+  (_, move) =>
+    mirrored(async (stage) => {
+      const { source, target, world } = stage;
+      await source.create(topic, {});
+      await source.write(topic, 0, 2);
+      // An open transaction keeps the queue from reading the later jobs.
+      await source.relevo.producer({ transactionalId: 'slow' }).transaction(async (tx) => {
+        await tx.send({ topic, value: '2' });
+        await source.write(topic, 3, 5);
+        for (const offset of [0, 3])
+          await source.admin.queues.cancel('mailer', { topic, partition: 0, offset });
+        // The restart unloads the queue, so it does not read on after the commit.
+        for (const id of source.cluster.ids) {
+          await source.cluster.stop(id);
+          await source.cluster.start([id]);
+        }
+      });
+      await stage.create();
+      await world.sleep(6000);
+      await move(stage);
+      expect(await work(target)).toEqual([1, 2, 4]);
+    }),
+);
+
 eachMove('finished, delayed and dead jobs stay as they are after a %s', (_, move) =>
   mirrored(
     async (stage) => {

@@ -357,6 +357,21 @@ describe('queues', () => {
     expect(new Set(partitions.map(({ unfinished }) => unfinished))).toEqual(new Set([0]));
   });
 
+  test('a job is postponed at no cost, and its worker learns of a cancellation when it extends', async () => {
+    await filled('calls', 1, 2);
+    const post = (action: string, body: object) => api.ok(`POST /v1/queues/caller/${action}`, body);
+    const next = async () => (await post('take', { topic: 'calls', waitMs: 60_000 })).jobs[0];
+    const cancel = async (offset: number) =>
+      (await post('cancel', { topic: 'calls', partition: 0, offset })).outcome;
+    expect(await cancel(0)).toBe('cancelled');
+    await post('postpone', { token: (await next()).token, delayMs: 10 });
+    const { token, offset, attempt } = await next();
+    expect([offset, attempt, await cancel(1)]).toEqual([1, 1, 'running']);
+    expect((await api.send('POST /v1/queues/caller/extend', { token })).json.status).toBe(409);
+    await post('release', { token });
+    expect(await cancel(1)).toBe('cancelled');
+  });
+
   test('a job is extended, released, rejected, traced, and sent back once', async () => {
     await filled('mails', 1, 3);
     await filled('failed', 2, 0);

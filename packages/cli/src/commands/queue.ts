@@ -52,8 +52,19 @@ export function queueCommand(host: Host): Command {
   add('job <queue> <topic>', 'show state, progress and result of one job')
     .argument('<partition>', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
     .argument('<offset>', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
-    .option('--wait', 'wait until the job is finished, at most a day; exit with 1 if it has failed')
+    .option(
+      '--wait',
+      'wait until the job is finished, at most a day; exit with 1 if it has failed or was cancelled',
+    )
     .action(action(host, showJob));
+  add('cancel <queue> <topic>', 'cancel one job; exit with 1 if it had already finished')
+    .argument('<partition>', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
+    .argument('<offset>', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
+    .action(action(host, cancelJob));
+  add('failed <queue>', 'list the jobs that have failed for good, with their errors, newest first')
+    .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 100)
+    .option('--skip <n>', 'leave out this many of the newest', integerBetween(0, 2 ** 31 - 1), 0)
+    .action(action(host, listFailed));
   add(
     'redrive <queue>',
     'send the dead letters back as new jobs; the next call continues after them',
@@ -180,7 +191,45 @@ async function showJob(
     ? queues.waitForJob(group, receipt, { timeoutMs: DAY_MS, signal })
     : queues.job(group, receipt, { signal }));
   out.result(jobJson(status), () => jobText(status));
-  return wait && status.state === 'failed' ? EXIT.failed : EXIT.ok;
+  return wait && ['failed', 'cancelled'].includes(status.state) ? EXIT.failed : EXIT.ok;
+}
+
+const CANCELLATIONS = {
+  cancelled: 'is cancelled, and will not run',
+  running: 'is running: its worker is told to stop, and it will not be retried',
+  finished: 'had already finished',
+} as const;
+
+async function cancelJob(
+  { connect, out, signal }: CommandContext,
+  ...[group, topic, partition, offset]: [string, string, number, number]
+): Promise<ExitCode> {
+  const receipt = { topic, partition, offset };
+  const answer = await (await connect()).admin.queues.cancel(group, receipt, { signal });
+  out.result(
+    { group, ...receipt, ...answer },
+    (shown) =>
+      `job ${offset} of ${shown.topic}-${partition} ${CANCELLATIONS[answer.outcome]}` +
+      (answer.hasStartedQueue
+        ? `\nqueue ${shown.group} had never read this partition: check its name`
+        : ''),
+  );
+  return answer.outcome === 'finished' ? EXIT.failed : EXIT.ok;
+}
+
+async function listFailed(
+  { connect, out, signal }: CommandContext,
+  group: string,
+  { max: limit, skip }: { max: number; skip: number },
+): Promise<void> {
+  const failed = await (await connect()).admin.queues.failed(group, { limit, skip, signal });
+  const columns = ['topic', 'partition', 'offset', 'attempts', 'error'] as const;
+  const rows = failed.jobs.map((job) => columns.map((column) => job[column]));
+  out.result(failed, ({ total }) =>
+    total === 0
+      ? 'no failed jobs'
+      : `${table(columns, rows, out.style)}\n${rows.length} of ${plural(total, 'failed job')}`,
+  );
 }
 
 async function redrive(

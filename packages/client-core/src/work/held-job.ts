@@ -19,39 +19,58 @@ export interface JobFailure {
 /** Called with the failure of an acknowledgement, or with undefined when the leader has confirmed it. */
 export type OnOutcome = (failure: JobFailure | undefined) => void;
 
-/** The connection to the leader that delivered a job. The job must be acknowledged there. */
+/** Where a job must be acknowledged: the link to its leader, or a `HandOver` while the leader changes. */
 export interface JobOrigin {
   /**
    * Sends `action` to the leader, and calls `done` with the outcome, possibly synchronously. With
    * `canWait`, the acknowledgement may be delayed briefly, to be batched with others.
    */
   acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait?: boolean): void;
+  /** Gives up the job's lock, and tells the application to stop. */
+  lose(job: HeldJob, why: string): void;
 }
 
 export interface HeldJob {
-  readonly origin: JobOrigin;
+  origin: JobOrigin;
   readonly topic: string;
   readonly topicId: string;
   /** The job's record. To save memory, its key, value and headers may be dropped once they are delivered. */
   record: JobRecord;
   readonly attempt: number;
+  readonly isLastAttempt: boolean;
+  /** Whether the job was cancelled. The worker keeps its lock until the application has stopped. */
+  isCancelled: boolean;
   /** The partition's leader epoch at the time when the job was locked for this worker. */
-  readonly leaderEpoch: number;
+  leaderEpoch: number;
   /** 0 is the highest priority. */
   readonly rank: number;
   /** The deadline for starting the job, on the monotonic clock. After it, the job is returned to the queue. */
   readonly startByMs: number;
   /** When the worker treats the job's lock as expired, a little before the leader does. */
   lockEndMs: number;
-  /** Set after a leader change: the time at which the job counts as lost, unless it is acknowledged by then. */
-  handOverMs?: number;
+  /** Set after a leader change: the time at which the job counts as lost, unless it is acknowledged or claimed by then. */
+  handOverMs: number | undefined;
   /** Who renews the job's lock: the caller (`manual`) or `LeaderLink`. `sent`: an automatic renewal is in flight. */
   renewal: 'manual' | 'automatic' | 'sent';
   /** Why the worker does not hold the job any more; undefined: it does. */
   ended: string | undefined;
-  /** Called if the lock is lost before the job is accepted, released or rejected. */
+  /** Called if the lock is lost before the job is acknowledged, and if the job is cancelled (`ended` is then not set). */
   onLost: ((failure: JobFailure) => void) | undefined;
 }
 
 export const jobName = ({ topic, record }: HeldJob): string =>
   `job ${record.offset} of ${partitionName(topic, record.partition)}`;
+
+/** The values of `HeldJob.ended` after an acknowledgement. */
+export const ALREADY = {
+  accept: 'it was already accepted; acknowledge each job once',
+  release: 'it was already released; acknowledge each job once',
+  reject: 'it was already rejected; acknowledge each job once',
+  postpone: 'it was already postponed; acknowledge each job once',
+  giveBack: 'it was already given back; acknowledge each job once',
+} as const;
+
+export const lostLock = (why: string): JobFailure => ({
+  code: 'INVALID_RECORD_STATE',
+  message: `its lock was lost: ${why}; another worker may get the job`,
+});

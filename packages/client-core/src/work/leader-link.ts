@@ -18,17 +18,21 @@ import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/base/ports';
 import type { Source } from './credit-plan.ts';
-import { GIVE_BACK, RENEW } from './held-job.ts';
+import { ALREADY, GIVE_BACK, RENEW, lostLock } from './held-job.ts';
 import type { HeldJob, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
 import type {
+  CancelledJob,
+  ClaimAnswer,
   JobAction,
   LeaderWorkRequest,
-  LeaderWorkResponse,
   LockedJobs,
   OpenLeaderWork,
+  PartitionClaim,
+  ReceivedWorkResponse,
   TopicCredit,
 } from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
+import type { Entry } from './pending-acknowledgements.ts';
 
 /** How long a leader is assumed to keep a disconnected worker's locks, until it reports the real value. */
 const ASSUMED_GRACE_MS = 3_000;
@@ -38,6 +42,9 @@ const ASSUMED_GRACE_MS = 3_000;
  */
 const LEASE_PART = 0.75;
 const HEARTBEAT_PART = 1 / 6;
+/** A link with jobs sends more heartbeats, so that more of its lease is left to find a new leader. */
+const BUSY_HEARTBEAT_PART = 1 / 12;
+const CLAIMS_PER_MESSAGE_MAX = 500;
 /** The worker checks its timeouts this many times within the shortest of them, such as a job's lock duration. */
 const TICKS = 20;
 /** A timer that is this late means that the process was blocked. */
@@ -49,22 +56,29 @@ const START_WITHIN_MS = 200;
 /** How long a non-urgent acknowledgement waits, so that it can be sent with others. */
 const LINGER_MS = 60;
 /**
- * After a leader change, running jobs get this long to finish and be acknowledged at the old
- * leader. The old leader keeps accepting acknowledgements for about twice this time.
+ * In a cluster that takes no claims, running jobs get this long after a leader change to finish and
+ * be acknowledged at the old leader. The old leader keeps accepting acknowledgements for about twice this time.
  */
 const HAND_OVER_MS = 250;
-const HEARTBEAT = { open: undefined, credits: [], acknowledgements: [], stop: false, leave: false };
+const HEARTBEAT = {
+  open: undefined,
+  credits: [],
+  acknowledgements: [],
+  claims: [],
+  stop: false,
+  leave: false,
+};
 
 export interface LinkOptions {
   readonly address: string;
-  readonly open: Omit<OpenLeaderWork, 'resumes' | 'receiveBytesMax'>;
+  readonly open: Omit<OpenLeaderWork, 'resumes' | 'receiveBytesMax' | 'canClaim'>;
 }
 
 export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   /** Opens a stream to the leader at this address. */
   readonly open: (
     address: string,
-    events: StreamEvents<LeaderWorkResponse>,
+    events: StreamEvents<ReceivedWorkResponse>,
   ) => MessageStream<LeaderWorkRequest>;
 }
 
@@ -79,7 +93,12 @@ export interface LinkEvents {
   onClosed(): void;
 }
 
+/** Called with the leader's answer to a claim, or with undefined if the stream has ended before. */
+type OnAnswer = (answer: ClaimAnswer | undefined) => void;
+
 export class LeaderLink implements JobOrigin {
+  /** Whether the leader has said that jobs can be claimed and postponed in this cluster. */
+  takesClaims = false;
   readonly address: string;
   /** For each topic of the worker, in order, the flow-control state: how many jobs this leader may still send. */
   readonly sources: readonly Source[];
@@ -88,6 +107,9 @@ export class LeaderLink implements JobOrigin {
   readonly #events: LinkEvents;
   readonly #held = new Set<HeldJob>();
   readonly #pending = new PendingAcknowledgements();
+  readonly #unsentClaims: PartitionClaim[] = [];
+  readonly #claims = new Map<number, OnAnswer>();
+  #lastClaim = 0;
   #state: 'active' | 'retired' | 'leaving' | 'closed' = 'active';
   #stream: MessageStream<LeaderWorkRequest> | undefined;
   /** The leader has answered on the current stream. */
@@ -120,6 +142,20 @@ export class LeaderLink implements JobOrigin {
     return this.#pending.size;
   }
 
+  get isOpen(): boolean {
+    return this.#state === 'active' || this.#state === 'retired';
+  }
+
+  /** How long the worker may go on with its jobs after the leader has last vouched for them. */
+  get leaseMs(): number {
+    return this.#graceMs * LEASE_PART;
+  }
+
+  /** Notes that the leader has restarted a job's lock, in answer to a message that was sent at `sentMs`. */
+  extendLock(job: HeldJob, sentMs: number): void {
+    job.lockEndMs = sentMs + this.#lockMs - this.#marginMs;
+  }
+
   acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait = false): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs >= job.lockEndMs) this.#expire(job);
@@ -127,9 +163,11 @@ export class LeaderLink implements JobOrigin {
       done?.({ code: 'INVALID_RECORD_STATE', message: job.ended });
       return;
     }
+    if (action.case === 'postpone' && !this.takesClaims) return done?.(CANNOT_POSTPONE);
     if (action.case === 'renew') {
+      const { leaderEpoch } = job;
       const renewed: OnOutcome = (failure) => {
-        this.#renewed(job, nowMs, failure);
+        this.#renewed(job, nowMs, leaderEpoch, failure);
         done?.(failure);
       };
       this.#pending.add({ job, action, done: renewed });
@@ -143,7 +181,9 @@ export class LeaderLink implements JobOrigin {
   }
 
   /** Sends the queued job requests and acknowledgements. An idle worker does not wait to batch acknowledgements. */
-  flush(isIdle: boolean): void {
+  flush(isIdle: boolean, mayLeave: boolean): void {
+    while (this.#unsentClaims.length > 0)
+      this.#send({ claims: this.#unsentClaims.splice(0, CLAIMS_PER_MESSAGE_MAX) });
     this.#pending.failExpired(this.#deps.clock.monotonicMs(), EXPIRED_UNSENT);
     const credits = this.#state === 'active' ? this.#takeCredits() : [];
     // Hold acknowledgements back until the leader has responded on this stream. If we sent them and
@@ -157,7 +197,7 @@ export class LeaderLink implements JobOrigin {
       this.#linger = undefined;
     }
     const isSettled = this.#held.size === 0 && this.#pending.size === 0;
-    if (this.#state !== 'retired' || !this.#isStopped || !isSettled) return;
+    if (this.#state !== 'retired' || !this.#isStopped || !isSettled || !mayLeave) return;
     this.#state = 'leaving';
     this.#send({ leave: true });
   }
@@ -170,11 +210,40 @@ export class LeaderLink implements JobOrigin {
   }
 
   loseJobs(isLost: (job: HeldJob) => boolean, why: string): void {
-    for (const job of this.#held) if (isLost(job)) this.#lose(job, why);
+    for (const job of this.#held) if (isLost(job)) this.lose(job, why);
   }
 
-  /** Handles a leader change. If the old leader still answers, the affected jobs get `HAND_OVER_MS` to finish. */
-  handOver(isReplaced: (job: HeldJob) => boolean): void {
+  /** Removes and returns the jobs that must be claimed at a new leader, and their acknowledgements. */
+  withdraw(hasMoved: (job: HeldJob) => boolean): { jobs: Set<HeldJob>; entries: Entry[] } {
+    const entries = this.#pending.withdraw(hasMoved);
+    // A pending renewal is no reason to claim a job: the job may have been lost or released since.
+    const finished = entries.flatMap(({ job, action }) => (action.case === 'renew' ? [] : job));
+    const jobs = new Set([...[...this.#held].filter(hasMoved), ...finished]);
+    for (const job of jobs) {
+      this.#held.delete(job);
+      job.handOverMs = this.#leaseStartMs + this.leaseMs;
+    }
+    return { jobs, entries };
+  }
+
+  claim(claim: Omit<PartitionClaim, 'id'>, done: OnAnswer): void {
+    if (this.#stream === undefined) return done(undefined);
+    this.#unsentClaims.push({ ...claim, id: ++this.#lastClaim });
+    this.#claims.set(this.#lastClaim, done);
+    this.#events.onChanged();
+  }
+
+  /** Takes over a job whose claim the leader has granted, and sends the acknowledgements that have waited for that. */
+  adopt(job: HeldJob, entries: readonly Entry[]): void {
+    job.origin = this;
+    job.handOverMs = undefined;
+    if (job.ended === undefined) this.#held.add(job);
+    for (const entry of entries) this.#pending.add(entry);
+    this.#sendSoon();
+  }
+
+  /** Handles a leader change without claims. If the old leader still answers, its jobs get `HAND_OVER_MS` to finish. */
+  loseSoon(isReplaced: (job: HeldJob) => boolean): void {
     if (!this.#isAnswered) return this.loseJobs(isReplaced, NEW_LEADER);
     const untilMs = this.#deps.clock.monotonicMs() + HAND_OVER_MS;
     for (const job of this.#held) if (isReplaced(job)) job.handOverMs ??= untilMs;
@@ -190,9 +259,16 @@ export class LeaderLink implements JobOrigin {
     this.#stream = undefined;
     stream?.cancel(new RpcError('CANCELLED', why));
     this.loseJobs(() => true, why);
-    this.#pending.failSent(why);
+    this.#failSent(why);
     this.#pending.failUnsent(lostLock(why));
     this.#events.onClosed();
+  }
+
+  #failSent(why: string): void {
+    this.#pending.failSent(why, this.#deps.clock.monotonicMs());
+    for (const done of this.#claims.values()) done(undefined);
+    this.#claims.clear();
+    this.#unsentClaims.length = 0;
   }
 
   #takeCredits(): TopicCredit[] {
@@ -226,11 +302,11 @@ export class LeaderLink implements JobOrigin {
     this.#stream = stream;
     const resumes = this.#state !== 'active';
     this.#heartbeatMs = this.#deps.clock.monotonicMs();
-    const open = { ...this.#open, resumes, receiveBytesMax: RPC_MESSAGE_BYTES_MAX };
+    const open = { ...this.#open, resumes, receiveBytesMax: RPC_MESSAGE_BYTES_MAX, canClaim: true };
     this.#send({ open, stop: resumes });
   }
 
-  #onResponse(response: LeaderWorkResponse): void {
+  #onResponse(response: ReceivedWorkResponse): void {
     const tickMs = this.#tickMs;
     this.#isAnswered = true;
     this.#isStopped ||= response.stopped;
@@ -238,9 +314,17 @@ export class LeaderLink implements JobOrigin {
     this.#lockMs = response.lockMs;
     this.#graceMs = response.graceMs;
     if (this.#tickMs < tickMs) this.#scheduleTick();
-    for (const outcome of response.outcomes) this.#pending.answered(outcome);
+    this.takesClaims = response.takesClaims === true;
+    this.#pending.retryForMs = this.takesClaims ? this.leaseMs : 0;
+    const nowMs = this.#deps.clock.monotonicMs();
+    for (const outcome of response.outcomes) this.#pending.answered(outcome, nowMs);
+    for (const answer of response.claims ?? []) {
+      this.#claims.get(answer.id)?.(answer);
+      this.#claims.delete(answer.id);
+    }
     if (this.#state === 'closed') return;
-    for (const jobs of response.jobs) this.#onJobs(jobs, response.clockMs);
+    for (const jobs of response.jobs) this.#onJobs(jobs, response);
+    if (response.cancelled?.length) this.#onCancelled(response.cancelled);
     for (const topic of response.drained) {
       const source = this.sources[topic];
       if (source !== undefined && source.credit > 0) source.isDrained = true;
@@ -252,7 +336,20 @@ export class LeaderLink implements JobOrigin {
     this.#events.onHeard(response.attemptsMax);
   }
 
-  #onJobs(jobs: LockedJobs, sentMs: number): void {
+  #onCancelled(cancelled: readonly CancelledJob[]): void {
+    const names = new Set(cancelled.map((job) => `${job.topicId} ${job.partition} ${job.offset}`));
+    for (const job of this.#held) {
+      if (
+        job.isCancelled ||
+        !names.has(`${job.topicId} ${job.record.partition} ${job.record.offset}`)
+      )
+        continue;
+      job.isCancelled = true;
+      job.onLost?.({ code: 'INVALID_RECORD_STATE', message: 'the job was cancelled' });
+    }
+  }
+
+  #onJobs(jobs: LockedJobs, { clockMs: sentMs, attemptsMax }: ReceivedWorkResponse): void {
     const { topicId, leaderEpoch, attempt, records } = jobs;
     const source = this.sources[jobs.topic];
     const topic = this.#open.topics[jobs.topic];
@@ -263,7 +360,7 @@ export class LeaderLink implements JobOrigin {
     source.askedMs = nowMs;
     const lockEndMs = jobs.lockEndMs - this.#marginMs;
     const waitMs = Math.min(START_WITHIN_MS, (lockEndMs - nowMs) / 4);
-    const startByMs = Math.min(nowMs + waitMs, sentMs + this.#graceMs * LEASE_PART);
+    const startByMs = Math.min(nowMs + waitMs, sentMs + this.leaseMs);
     for (const record of records) {
       const job: HeldJob = {
         origin: this,
@@ -271,6 +368,9 @@ export class LeaderLink implements JobOrigin {
         topicId,
         record,
         attempt,
+        isLastAttempt: attempt === attemptsMax,
+        isCancelled: false,
+        handOverMs: undefined,
         leaderEpoch,
         rank: source.rank,
         startByMs,
@@ -291,7 +391,7 @@ export class LeaderLink implements JobOrigin {
     this.#stream = undefined;
     this.#isAnswered = false;
     this.#isStopped = false;
-    this.#pending.failSent(why);
+    this.#failSent(why);
     this.#broken(error);
     const isRefused = error.code !== undefined && !ERRORS[error.code].retriable;
     const isNeeded = wasAnswered || this.#held.size > 0 || this.#pending.size > 0;
@@ -327,15 +427,16 @@ export class LeaderLink implements JobOrigin {
     // waiting unread. So restart the timeout for a silent leader.
     if (nowMs - dueMs >= LATE_MS) this.#leaseStartMs = nowMs;
     const silentMs = nowMs - this.#leaseStartMs;
-    if (silentMs >= this.#graceMs * LEASE_PART) {
+    if (silentMs >= this.leaseMs) {
       const why = `the leader at ${this.address} has not answered for ${Math.round(silentMs)} ms`;
       this.#broken(new RpcError('UNAVAILABLE', why));
       this.abort(why);
       return;
     }
     this.#scheduleTick();
+    const heartbeatPart = this.#held.size > 0 ? BUSY_HEARTBEAT_PART : HEARTBEAT_PART;
     if (this.#stream === undefined) this.#connect();
-    else if (nowMs - this.#heartbeatMs >= this.#graceMs * HEARTBEAT_PART) {
+    else if (nowMs - this.#heartbeatMs >= this.#graceMs * heartbeatPart) {
       this.#heartbeatMs = nowMs;
       this.#send({});
     }
@@ -351,7 +452,7 @@ export class LeaderLink implements JobOrigin {
   #watchLock(job: HeldJob, nowMs: number): void {
     if (nowMs >= job.lockEndMs) this.#expire(job);
     else if (job.handOverMs !== undefined) {
-      if (nowMs >= job.handOverMs) this.#lose(job, NEW_LEADER);
+      if (nowMs >= job.handOverMs) this.lose(job, NEW_LEADER);
     } else if (job.renewal === 'automatic' && job.lockEndMs - nowMs < (this.#lockMs * 2) / 3) {
       job.renewal = 'sent';
       this.acknowledge(job, RENEW, () => {
@@ -360,16 +461,23 @@ export class LeaderLink implements JobOrigin {
     }
   }
 
-  #renewed(job: HeldJob, sentMs: number, failure: JobFailure | undefined): void {
-    if (failure === undefined) job.lockEndMs = sentMs + this.#lockMs - this.#marginMs;
-    else if (failure.code === 'INVALID_RECORD_STATE') this.#lose(job, failure.message);
+  #renewed(
+    job: HeldJob,
+    sentMs: number,
+    leaderEpoch: number,
+    failure: JobFailure | undefined,
+  ): void {
+    // If the job has gone to a new leader meanwhile, its claim has restarted the lock later than `sentMs`.
+    if (failure === undefined && job.leaderEpoch === leaderEpoch && job.origin === this)
+      this.extendLock(job, sentMs);
+    else if (failure?.code === 'INVALID_RECORD_STATE') job.origin.lose(job, failure.message);
   }
 
   #expire(job: HeldJob): void {
-    this.#lose(job, `it was not accepted, released, rejected or renewed within ${this.#lockMs} ms`);
+    this.lose(job, `it was not accepted, released, rejected or renewed within ${this.#lockMs} ms`);
   }
 
-  #lose(job: HeldJob, why: string): void {
+  lose(job: HeldJob, why: string): void {
     if (!this.#held.delete(job)) return;
     const failure = lostLock(why);
     job.ended = failure.message;
@@ -378,18 +486,11 @@ export class LeaderLink implements JobOrigin {
   }
 }
 
-const ALREADY = {
-  accept: 'it was already accepted; acknowledge each job once',
-  release: 'it was already released; acknowledge each job once',
-  reject: 'it was already rejected; acknowledge each job once',
-  giveBack: 'it was already given back; acknowledge each job once',
-} as const;
+const CANNOT_POSTPONE: JobFailure = {
+  code: 'UNSUPPORTED_VERSION',
+  message: 'postponing a job needs metadata.version 20: upgrade all nodes first',
+};
 
 const NEW_LEADER = 'the leader of its partition has changed';
-
-const lostLock = (why: string): JobFailure => ({
-  code: 'INVALID_RECORD_STATE',
-  message: `its lock was lost: ${why}; another worker may get the job`,
-});
 
 const EXPIRED_UNSENT = lostLock('it expired before the acknowledgement reached the leader');

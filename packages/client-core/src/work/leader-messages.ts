@@ -21,6 +21,7 @@ export type JobAction =
   | Action<'release', { delayMs: number | undefined; error: string | undefined }>
   | Action<'reject', { reason: string | undefined }>
   | Action<'renew', { progress: Uint8Array | undefined }>
+  | Action<'postpone', { delayMs: number }>
   | Action<'giveBack', object>;
 
 /** The action of an acknowledgement as received. `case` is undefined if the client has sent none. */
@@ -51,6 +52,34 @@ export interface OpenLeaderWork {
   readonly metadataIndex: number;
   readonly receiveBytesMax: number;
   readonly prioritized: boolean | undefined;
+  readonly canClaim: boolean;
+}
+
+/** Presents all jobs that a worker holds in a partition to its new leader. `topic` is an index into its topic list. */
+export interface PartitionClaim {
+  readonly id: number;
+  readonly topic: number;
+  readonly partition: number;
+  readonly leaderEpoch: number;
+  readonly jobs: readonly ClaimedJob[];
+}
+
+export interface ClaimedJob {
+  readonly topicId: string;
+  readonly offset: number;
+  readonly leaderEpoch: number;
+  readonly attempt: number;
+}
+
+export interface ClaimAnswer extends JobOutcome {
+  /** The jobs that the worker must stop. Each id is an index into the claim's jobs. */
+  readonly refused: readonly JobOutcome[];
+}
+
+export interface CancelledJob {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
 }
 
 /**
@@ -69,6 +98,7 @@ export interface LeaderWorkRequest {
   readonly acknowledgements: readonly RangeAcknowledgement[];
   readonly stop: boolean;
   readonly leave: boolean;
+  readonly claims: readonly PartitionClaim[];
 }
 
 export interface LockedJobs {
@@ -90,4 +120,20 @@ export interface LeaderWorkResponse {
   readonly outcomes: readonly JobOutcome[];
   readonly stopped: boolean;
   readonly warning: string;
+  readonly takesClaims: boolean;
+  readonly claims: readonly ClaimAnswer[];
+  readonly cancelled: readonly CancelledJob[];
 }
+
+type MayLack<Message, Key extends keyof Message> = Omit<Message, Key> & Partial<Pick<Message, Key>>;
+
+/** A request as a leader gets it. An older broker that relays for a worker leaves out the newer fields. */
+export interface ReceivedWorkRequest extends Omit<MayLack<LeaderWorkRequest, 'claims'>, 'open'> {
+  readonly open: MayLack<OpenLeaderWork, 'canClaim'> | undefined;
+}
+
+/** A response as a worker gets it. Between brokers, an older leader leaves out the newer fields. */
+export type ReceivedWorkResponse = MayLack<
+  LeaderWorkResponse,
+  'takesClaims' | 'claims' | 'cancelled'
+>;

@@ -6,19 +6,40 @@ import type { JobAction, JobOutcome, RangeAcknowledgement } from './leader-messa
 /** The most offset ranges acknowledged in one message. Each may carry a 16 KiB job result: 8 MiB in all. */
 const RANGES_MAX = 500;
 
-interface Entry {
+export interface Entry {
   readonly job: HeldJob;
   readonly action: JobAction;
-  readonly done: OnOutcome | undefined;
+  done: OnOutcome | undefined;
+  /** Set if the acknowledgement was sent before, and may have taken effect. */
+  isInDoubt?: boolean;
+  /** Set after the first failure that a change of leader can cause: the monotonic time when retries end. */
+  retryEndMs?: number;
 }
+
+/** Reports the outcome of an acknowledgement, unless that was done before. */
+export function settle(entry: Entry, failure: JobFailure | undefined): void {
+  const { done, isInDoubt, action } = entry;
+  entry.done = undefined;
+  // A repeated accept or reject may be refused only because its first copy has finished the job.
+  const isUnknown = failure !== undefined && isInDoubt === true && action.case !== 'renew';
+  done?.(isUnknown ? { code: 'REQUEST_TIMED_OUT', message: failure.message } : failure);
+}
+
+/** Whether an action may be sent twice. The others return the job, so a copy could hit its next delivery. */
+const isRepeatable = ([{ action }]: Range): boolean =>
+  action.case === 'accept' || action.case === 'reject' || action.case === 'renew';
 
 type Range = [Entry, ...Entry[]];
 
 export class PendingAcknowledgements {
+  /** How long to retry after a failure that a change of leader can cause. 0: the cluster takes no claims. */
+  retryForMs = 0;
   #unsent: Range[] = [];
-  /** The acknowledgements that the leader has refused with THROTTLED, until they are retried. */
+  /** The acknowledgements that the leader could not take for now, until they are retried. */
   #throttled: Range[] = [];
   readonly #sent = new Map<number, Range>();
+  /** Sent acknowledgements that also go to a new leader. Only a confirmation from the old leader still counts. */
+  readonly #withdrawn = new Map<number, Range>();
   #nextId = 1;
   #size = 0;
 
@@ -50,16 +71,41 @@ export class PendingAcknowledgements {
     });
   }
 
-  answered({ id, error, message }: JobOutcome): void {
+  answered({ id, error, message }: JobOutcome, nowMs: number): void {
     const range = this.#sent.get(id);
-    if (range === undefined) return;
+    if (range === undefined) {
+      if (error === 0) for (const entry of this.#withdrawn.get(id) ?? []) settle(entry, undefined);
+      this.#withdrawn.delete(id);
+      return;
+    }
     this.#sent.delete(id);
     const failure = error === 0 ? undefined : { code: errorCodeOf(error), message };
     if (failure?.code === 'INVALID_RECORD_STATE' && range.length > 1) {
       // One lost lock makes the leader refuse the whole range, so each job is sent again alone.
       for (const entry of range) this.#unsent.push([{ ...entry, action: { ...entry.action } }]);
     } else if (failure?.code === 'THROTTLED') this.#throttled.push(range);
-    else this.#settle(range, failure);
+    else if (failure === undefined) this.#settle(range, failure);
+    else this.#retryOrFail(range, failure, nowMs);
+  }
+
+  /** Removes and returns the acknowledgements that must go to the new leader of their jobs. */
+  withdraw(hasMoved: (job: HeldJob) => boolean): Entry[] {
+    const entries: Entry[] = [];
+    for (const [id, range] of this.#sent) {
+      if (!hasMoved(range[0].job)) continue;
+      if (!isRepeatable(range)) {
+        range[0].retryEndMs = -Infinity;
+        continue;
+      }
+      this.#sent.delete(id);
+      this.#withdrawn.set(id, range);
+      for (const entry of range) entries.push(Object.assign(entry, { isInDoubt: true }));
+    }
+    this.retryThrottled();
+    const unsent = this.#unsent.filter(([{ job }]) => hasMoved(job)).flat();
+    this.#unsent = this.#unsent.filter(([{ job }]) => !hasMoved(job));
+    this.#size -= entries.length + unsent.length;
+    return [...entries, ...unsent];
   }
 
   /** Queues the throttled acknowledgements again. Call it from a timer. */
@@ -76,11 +122,13 @@ export class PendingAcknowledgements {
     for (const range of expired) this.#settle(range, failure);
   }
 
-  /** Fails the acknowledgements that are in flight. Call it when the stream to the leader has ended. */
-  failSent(why: string): void {
+  /** Retries or fails the acknowledgements that are in flight. Call it when the stream to the leader has ended. */
+  failSent(why: string, nowMs: number): void {
     const ranges = [...this.#sent.values()];
     this.#sent.clear();
-    for (const range of ranges) this.#settle(range, { code: 'REQUEST_TIMED_OUT', message: why });
+    this.#withdrawn.clear();
+    for (const range of ranges)
+      this.#retryOrFail(range, { code: 'REQUEST_TIMED_OUT', message: why }, nowMs);
   }
 
   failUnsent(failure: JobFailure): void {
@@ -90,9 +138,21 @@ export class PendingAcknowledgements {
     for (const range of ranges) this.#settle(range, failure);
   }
 
+  #retryOrFail(range: Range, failure: JobFailure, nowMs: number): void {
+    const { code } = failure;
+    const isUnknown = code === 'REQUEST_TIMED_OUT';
+    const mayWork = isUnknown
+      ? isRepeatable(range)
+      : code === 'NOT_LEADER_OR_FOLLOWER' || code === 'LEADER_NOT_AVAILABLE';
+    if (!mayWork || nowMs >= (range[0].retryEndMs ??= nowMs + this.retryForMs))
+      return this.#settle(range, failure);
+    if (isUnknown) for (const entry of range) entry.isInDoubt = true;
+    this.#throttled.push(range);
+  }
+
   #settle(range: Range, failure: JobFailure | undefined): void {
     this.#size -= range.length;
-    for (const { done } of range) done?.(failure);
+    for (const entry of range) settle(entry, failure);
   }
 }
 
@@ -105,6 +165,7 @@ function continues(range: Range, { job, action }: Entry): boolean {
   return (
     action === first.action &&
     job.lockEndMs === first.job.lockEndMs &&
+    job.leaderEpoch === first.job.leaderEpoch &&
     job.record.offset === first.job.record.offset + range.length &&
     job.record.partition === first.job.record.partition &&
     job.topicId === first.job.topicId

@@ -8,6 +8,8 @@ import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { planCredit } from './credit-plan.ts';
 import type { Demand, Source } from './credit-plan.ts';
+import { HandOvers } from './hand-overs.ts';
+import type { PartitionLeader } from './hand-overs.ts';
 import { GIVE_BACK, WORKER_JOBS_MAX } from './held-job.ts';
 import type { HeldJob } from './held-job.ts';
 import { LeaderLink } from './leader-link.ts';
@@ -22,11 +24,7 @@ export interface SessionOptions {
   readonly metadataIndex: number;
 }
 
-export interface PartitionLeader {
-  /** Undefined: the partition has no leader. */
-  readonly address: string | undefined;
-  readonly leaderEpoch: number;
-}
+export type { PartitionLeader };
 
 export interface SessionDeps extends LinkDeps {
   readonly random: Random;
@@ -58,6 +56,7 @@ export class WorkSession {
   readonly #active = new Map<string, LeaderLink>();
   /** The consecutive stream failures of each leader address. `timer` is the backoff before reconnecting. */
   readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
+  readonly #handOvers: HandOvers;
   #sources: readonly Source[] = [];
   /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
   #buffer: HeldJob[] = [];
@@ -73,6 +72,12 @@ export class WorkSession {
     this.#options = options;
     this.#deps = deps;
     this.#owner = owner;
+    this.#handOvers = new HandOvers(options.topics, {
+      ...deps,
+      links: this.#links,
+      linkTo: (address) => this.#linkTo(address),
+      onChanged: () => this.demandChanged(),
+    });
   }
 
   /** The next job to start, if one has arrived. */
@@ -93,20 +98,11 @@ export class WorkSession {
   }
 
   leadersChanged(): void {
-    const leaders = new Map(
-      this.#options.topics.map((topic) => [topic, this.#deps.leadersOf(topic)]),
-    );
-    for (const link of this.#links) {
-      link.handOver(({ topic, record, leaderEpoch }) => {
-        const now = leaders.get(topic)?.[record.partition];
-        return now !== undefined && now.leaderEpoch > leaderEpoch && now.address !== link.address;
-      });
-    }
+    const leaders = this.#options.topics.map((topic) => this.#deps.leadersOf(topic));
+    this.#handOvers.leadersChanged(leaders);
     if (this.#isStopped) return;
     this.#noteStall();
-    const byTopic = [...leaders.values()].map(
-      (all) => new Set(all.flatMap(({ address }) => address ?? [])),
-    );
+    const byTopic = leaders.map((all) => new Set(all.flatMap(({ address }) => address ?? [])));
     for (const [address, link] of this.#active) {
       if (!byTopic.some((addresses) => addresses.has(address))) this.#retire(link);
     }
@@ -121,21 +117,29 @@ export class WorkSession {
     this.#isStopped = true;
     this.#sources = [];
     for (const { timer } of this.#failures.values()) timer?.cancel();
+    this.#failures.clear();
     for (const link of this.#active.values()) this.#retire(link);
   }
 
   /** Releases the started jobs. Resolves when every acknowledgement has its outcome. Call it once. */
   async leave(): Promise<void> {
     this.stop();
-    for (const link of this.#links) link.loseJobs(() => true, 'the worker has left the queue');
+    const why = 'the worker has left the queue';
+    for (const link of this.#links) link.loseJobs(() => true, why);
+    this.#handOvers.leave(({ ended }) => ended === undefined, why);
     this.demandChanged();
-    if (this.#links.size > 0) await new Promise<void>((resolve) => (this.#onLeft = resolve));
+    if (!this.#hasLeft) await new Promise<void>((resolve) => (this.#onLeft = resolve));
   }
 
   /** Cancels all streams without releasing the jobs. Leaders release them after their disconnect grace period. */
   abort(why: string): void {
     this.stop();
+    this.#handOvers.leave(() => true, why);
     for (const link of this.#links) link.abort(why);
+  }
+
+  get #hasLeft(): boolean {
+    return this.#links.size === 0 && this.#handOvers.isIdle;
   }
 
   #noteStall(): void {
@@ -162,7 +166,13 @@ export class WorkSession {
     planCredit(this.#sources, demand, this.#buffer.length, nowMs);
     this.#isFlushDue = false;
     const isIdle = demand.free > 0 || demand.prefetch === 0;
-    for (const link of this.#links) link.flush(isIdle);
+    // A worker that is closing has active links only to claim its running jobs.
+    if (this.#isStopped && this.#handOvers.isIdle)
+      for (const link of this.#active.values()) this.#retire(link);
+    // If a link left now, an old leader that has not heard of its successor would release the jobs that are being claimed.
+    const mayLeave = !this.#handOvers.haveJobs;
+    for (const link of this.#links) link.flush(isIdle, mayLeave);
+    if (this.#hasLeft) this.#onLeft?.();
   }
 
   /** Gives back to their leaders the buffered jobs for which `isKept` is false. */
@@ -193,10 +203,13 @@ export class WorkSession {
     };
     const link: LeaderLink = new LeaderLink({ address, open }, this.#deps, {
       onJob: (job) => {
+        this.#handOvers.areSupported ||= link.takesClaims;
+        if (this.#handOvers.isLate(job)) return link.acknowledge(job, GIVE_BACK);
         const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);
         this.#buffer.splice(before + 1, 0, job);
       },
       onHeard: (attemptsMax) => {
+        this.#handOvers.areSupported ||= link.takesClaims;
         this.#mayPrefetch = attemptsMax !== 1;
         if (this.#active.get(address) === link && this.#failures.delete(address)) this.#noteStall();
         this.#owner.onHeard();
@@ -206,7 +219,7 @@ export class WorkSession {
       onBroken: (error) => this.#onBroken(link, error),
       onClosed: () => {
         this.#links.delete(link);
-        if (this.#links.size === 0) this.#onLeft?.();
+        if (this.#hasLeft) this.#onLeft?.();
       },
     });
     this.#links.add(link);
@@ -232,4 +245,7 @@ export class WorkSession {
 }
 
 const canStart = (job: HeldJob, nowMs: number): boolean =>
-  job.ended === undefined && job.handOverMs === undefined && nowMs < job.startByMs;
+  job.ended === undefined &&
+  job.handOverMs === undefined &&
+  !job.isCancelled &&
+  nowMs < job.startByMs;

@@ -34,12 +34,14 @@ export interface ReleaseOptions {
 export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRecord<Key, Value> {
   /** 1 for the first delivery. */
   readonly attempt: number;
-  /** Aborted when the lock is lost, or `timeoutMs` has passed. Stop working then: another worker may get the job. */
+  /** Aborted when the job is cancelled, its lock is lost, or `timeoutMs` has passed. Stop working then: another worker may get the job. */
   readonly signal: AbortSignal;
   /** Marks the job as done. `result` is stored, and can be read with `admin.queues.job`. */
   accept(result?: JobData): Promise<void>;
   /** The attempt has failed. The job comes again if it has attempts left. */
   release(options?: ReleaseOptions): Promise<void>;
+  /** The job cannot run yet. It comes again after `delayMs`, up to 30 days, and this attempt does not count. */
+  postpone(options: { readonly delayMs: number }): Promise<void>;
   /** The job cannot be done. It goes to the dead-letter topic, if the queue has one. */
   reject(reason?: unknown): Promise<void>;
   /** Renews this worker's lock on the job (KIP-1222). For handlers of `run`, that happens automatically. */
@@ -89,9 +91,11 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     // The cast is safe: with `defineTopic` there are no deserializers, so these are raw bytes.
     if (context.decoderOf !== undefined) Object.assign(this, context.decoderOf(this as Job)());
     held.onLost = ({ code, message }) => {
-      context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });
+      const isLost = held.ended !== undefined;
+      if (isLost)
+        context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });
       DeliveredJob.controllerOf(this).abort(new RelevoError(code, `${jobName(held)}: ${message}`));
-      context.onEnded(held);
+      if (isLost) context.onEnded(held);
     };
   }
 
@@ -117,6 +121,14 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     });
   }
 
+  async postpone(options: { readonly delayMs: number }): Promise<void> {
+    checkNames('call of postpone', options, { delayMs: true });
+    return this.#acknowledge({
+      case: 'postpone',
+      value: { delayMs: checkedDelay(options.delayMs) },
+    });
+  }
+
   async reject(reason?: unknown): Promise<void> {
     return this.#acknowledge({ case: 'reject', value: { reason: errorText(reason) } });
   }
@@ -133,12 +145,22 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     const held = this.#held;
     return new Promise((resolve, reject) => {
       held.origin.acknowledge(held, action, (failure) => {
+        if (failure === undefined) warnIfFailed(this.#context.logger, held, action);
         if (failure === undefined) resolve();
         else reject(acknowledgementError(held, action, failure));
       });
       if (held.ended !== undefined) this.#context.onEnded(held);
     });
   }
+}
+
+/** Logs a job if this confirmed acknowledgement was its rejection, or the release of its last attempt. */
+export function warnIfFailed(logger: Logger, job: HeldJob, action: JobAction): void {
+  const isFinal = action.case === 'reject' || (action.case === 'release' && job.isLastAttempt);
+  if (!isFinal || job.isCancelled) return;
+  const error =
+    (action.case === 'reject' ? action.value.reason : action.value.error) ?? 'none was given';
+  logger.warn('a job has failed for good', { job: jobName(job), attempt: job.attempt, error });
 }
 
 export function acknowledgementError(

@@ -3,6 +3,7 @@ import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
+import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
@@ -22,7 +23,7 @@ import { deferred, isDoneBefore, onAbort } from '../waiting.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
 import { JobWatch } from './job-watch.ts';
-import { ACCEPT, DeliveredJob, acknowledgementError, errorText } from './job.ts';
+import { ACCEPT, DeliveredJob, acknowledgementError, errorText, warnIfFailed } from './job.ts';
 import type { Job, JobContext } from './job.ts';
 import { QueueMembership } from './queue-membership.ts';
 import { jobRunOptions, withHandling, workerSettings } from './queue-options.ts';
@@ -43,6 +44,8 @@ export interface QueueDeps extends LinkDeps {
   readonly decoderOf?: DecoderOf | undefined;
   readonly onClosed: (error: RelevoError | undefined) => void;
 }
+
+const RELEASE: JobAction = { case: 'release', value: { delayMs: undefined, error: undefined } };
 
 type Handle<Key, Value> = (job: DeliveredJob<Key, Value>, context: HandlerContext) => unknown;
 
@@ -287,7 +290,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
 
   /** Deserializes a job. Returns a promise while its schema loads, or undefined if the job must be skipped. */
   #jobOf({ held, bytes }: StartedJob): DeliveredJob<Key, Value> | Promise<void> | undefined {
-    if (this.#isClosing || held.ended !== undefined) {
+    if (this.#isClosing || held.ended !== undefined || held.isCancelled) {
       held.origin.acknowledge(held, GIVE_BACK);
       this.#feed.ended(held);
       return undefined;
@@ -342,6 +345,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
         // Pass the job also as the handler's `{ signal, attempt }` argument. Its `signal` is a
         // getter, so no AbortController is created unless the handler uses it.
         await handler(job, job);
+        if (held.isCancelled) continue;
         this.#watch.succeeded();
         // Skip the accept if the handler has acknowledged the job itself. If the lock was lost
         // instead, go on: the accept then fails, which reports the loss.
@@ -353,16 +357,19 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
           true,
         );
       } catch (error) {
-        held.origin.acknowledge(
-          held,
-          isUnrecoverable(error)
-            ? { case: 'reject', value: { reason: errorText(error) } }
-            : { case: 'release', value: { delayMs: undefined, error: errorText(error) } },
-        );
+        if (held.isCancelled) continue;
+        const action: JobAction = isUnrecoverable(error)
+          ? { case: 'reject', value: { reason: errorText(error) } }
+          : { case: 'release', value: { delayMs: undefined, error: errorText(error) } };
+        held.origin.acknowledge(held, action, (failure) => {
+          if (failure === undefined) warnIfFailed(this.#deps.ports.logger, held, action);
+        });
         this.#watch.failed(held, error);
         if (options.onError === undefined) this.#warn('the handler of a job failed', held, error);
         else options.onError(job, error);
       } finally {
+        // The handler of a cancelled job has stopped, so the leader may now finish the job and free its key.
+        if (held.isCancelled) held.origin.acknowledge(held, RELEASE);
         this.#watch.current[loop] = undefined;
         this.#feed.ended(held);
       }

@@ -58,11 +58,44 @@ export interface JobReceipt extends TopicPartition {
 
 /**
  * - `unknown`: the queue has never read the partition, or the log does not reach the offset.
- * - `accepted`: with a result. `failed`: rejected, or out of attempts.
+ * - `accepted`: with a result. `failed`: rejected, or out of attempts. `cancelled`: by `admin.queues.cancel`.
  * - `done`: the job will not come again, and no more is known. It was accepted without a result, its result or error has
  *   expired, or it was skipped.
  */
-export type JobState = 'unknown' | 'waiting' | 'delayed' | 'held' | 'accepted' | 'failed' | 'done';
+export type JobState =
+  | 'unknown'
+  | 'waiting'
+  | 'delayed'
+  | 'held'
+  | 'accepted'
+  | 'failed'
+  | 'cancelled'
+  | 'done';
+
+export interface JobCancellation {
+  /**
+   * - `cancelled`: the job will not run.
+   * - `running`: a worker has the job, and gets its `signal`. The job is not retried, but can still be accepted.
+   * - `finished`: the job had already ended, and nothing has changed.
+   */
+  readonly outcome: 'cancelled' | 'running' | 'finished';
+  /** True if the queue had never read the job's partition. If that is a surprise, check the queue's name. */
+  readonly hasStartedQueue: boolean;
+}
+
+export interface FailedJobsQuery extends AdminCallOptions {
+  /** The most jobs to return, 1 to 1,000. Default: 100. */
+  readonly limit?: number;
+  /** Leaves out this many of the newest jobs. Default: 0. */
+  readonly skip?: number;
+}
+
+export interface FailedJobs {
+  /** Newest first. */
+  readonly jobs: readonly (JobReceipt & { readonly attempts: number; readonly error: string })[];
+  /** How many failed jobs the queue remembers. */
+  readonly total: number;
+}
 
 export interface JobStatus extends JobReceipt {
   readonly state: JobState;

@@ -21,6 +21,9 @@ import type { RecordsDeps } from './job-records.ts';
 import type {
   DescribedQueue,
   DescribedQueueSetting,
+  FailedJobs,
+  FailedJobsQuery,
+  JobCancellation,
   JobReceipt,
   JobState,
   JobStatus,
@@ -34,7 +37,7 @@ import type {
 import { redrive } from './redrive.ts';
 
 const PAUSED = 'share.paused';
-const FINAL_STATES: readonly JobState[] = ['accepted', 'failed', 'done'];
+const FINAL_STATES: readonly JobState[] = ['accepted', 'failed', 'cancelled', 'done'];
 const STATES: readonly JobState[] = ['waiting', 'delayed', 'held', ...FINAL_STATES];
 const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 /** The least time that one poll gets, even just before the deadline. */
@@ -135,7 +138,44 @@ export class QueuesAdmin {
     return statusOf(topic, partition, await this.#call(methods.getJob, request, what, options));
   }
 
-  /** Polls until the job is `accepted`, `failed` or `done`. Rejects with TIMED_OUT; the job stays in the queue then. */
+  /**
+   * Cancels a job: a waiting or delayed one never runs, and a running one gets its `signal`. It is
+   * safe to repeat. Rejects with OFFSET_OUT_OF_RANGE if the topic has no such job yet.
+   */
+  async cancel(
+    group: string,
+    receipt: JobReceipt,
+    options: AdminCallOptions = {},
+  ): Promise<JobCancellation> {
+    checkCall('call of queues.cancel', options);
+    const { topic, partition, offset } = checkedReceipt(receipt);
+    const what = `cancelling job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
+    const request = { group, topic, partition, offset };
+    const { outcome, hasStartedQueue } = await this.#call(
+      methods.cancelJob,
+      request,
+      what,
+      options,
+    );
+    return {
+      outcome: outcome === 'cancelled' || outcome === 'running' ? outcome : 'finished',
+      hasStartedQueue,
+    };
+  }
+
+  /** Lists the jobs that were rejected or ran out of attempts within `resultRetentionMs`, with their errors. */
+  async failed(
+    group: string,
+    { limit = 100, skip = 0, ...options }: FailedJobsQuery = {},
+  ): Promise<FailedJobs> {
+    checkCall('call of queues.failed', options);
+    wholeWithin('limit', limit, 1, 1000);
+    wholeWithin('skip', skip, 0, 2 ** 31 - 1);
+    const what = `listing the failed jobs of queue "${checkGroup(group)}"`;
+    return this.#call(methods.listFailedJobs, { group, limit, skip }, what, options);
+  }
+
+  /** Polls until the job is `accepted`, `failed`, `cancelled` or `done`. Rejects with TIMED_OUT; the job stays in the queue then. */
   async waitForJob(
     group: string,
     receipt: JobReceipt,
@@ -266,11 +306,15 @@ function checkedReceipt(receipt: JobReceipt): JobReceipt {
   return receipt;
 }
 
-const statusOf = (topic: string, partition: number, status: QueueJobStatus): JobStatus => ({
+const statusOf = (
+  topic: string,
+  partition: number,
+  { isCancelled, ...status }: QueueJobStatus,
+): JobStatus => ({
   topic,
   partition,
   ...status,
-  state: STATES.find((state) => state === status.state) ?? 'unknown',
+  state: isCancelled ? 'cancelled' : (STATES.find((state) => state === status.state) ?? 'unknown'),
   progress: bufferOf(status.progress),
   result: bufferOf(status.result),
 });

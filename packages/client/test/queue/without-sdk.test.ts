@@ -1,7 +1,6 @@
 /** The streams of the `Queues` service, as callers without the SDK use them. */
 import { expect, test } from 'vitest';
 import { errorCodeOf } from '@relevo/base/errors';
-import type { Method, Ports } from '@relevo/base/ports';
 import {
   QueuesService,
   leaderWorkRequest,
@@ -11,33 +10,11 @@ import {
 } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction } from '@relevo/rpc/gen/client/queues';
 import { outcomeOf, upTo } from '../group/group-world.ts';
+import { call } from './plain-call.ts';
 import { queueScenario } from './queue-world.ts';
-import type { QueueWorld } from './queue-world.ts';
 
 const ACCEPT: JobAcknowledgementAction = { case: 'accept', value: { result: undefined } };
 const subscribe = queueSubscription({ group: 'crew', topics: ['jobs'] });
-
-async function call<Request, Response>(
-  { world, cluster }: QueueWorld,
-  method: Method<Request, Response, 'bidi'>,
-  name = 'caller',
-) {
-  const process = world.process(name);
-  const { transport } = await new Promise<Ports>((resolve) => process.boot(resolve));
-  const responses: Response[] = [];
-  const ends: string[] = [];
-  const stream = transport.dial(cluster.addresses[0] ?? '').open(method, {
-    onMessage: (response) => responses.push(response),
-    onEnd: (error) => ends.push(error === undefined ? 'ok' : (error.code ?? error.status)),
-  });
-  /** Returns what arrives within two seconds. */
-  const say = async (request: Request): Promise<Response[]> => {
-    stream.send(request);
-    await world.sleep(2000);
-    return responses.splice(0);
-  };
-  return { process, stream, say, responses, ends };
-}
 
 // From level 7 on only the caller's broker authorizes. Below it, other leaders get the work as a client's.
 test.for([

@@ -308,7 +308,7 @@ describe('locks', () => {
   );
 
   test(
-    'when a partition moves, short jobs are confirmed and done once, and a long one loses its lock',
+    'when a partition moves, short jobs are confirmed and done once, and a long one keeps its lock',
     queueScenario(async (scene) => {
       const { admin } = scene.client;
       const moveTo = async (...replicas: number[]): Promise<void> => {
@@ -336,8 +336,8 @@ describe('locks', () => {
       await scene.write(1);
       const long = await (await scene.worker('b')).next();
       await moveTo(2, 0);
-      expect(long.signal.aborted).toBe(true);
-      expect(await (await scene.worker('c')).next()).toMatchObject({ offset: 300, attempt: 1 });
+      expect(long.signal.aborted).toBe(false);
+      await long.accept();
     }, 3),
   );
 });

@@ -1,6 +1,6 @@
 /** Validates acknowledgements. All those of a request are checked before any is applied. */
 import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
-import type { Acknowledgement } from './share-types.ts';
+import type { Acknowledgement, JobClaim } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /** Returns why the acknowledgements are malformed, whatever the state of their jobs, or undefined. */
@@ -13,7 +13,7 @@ export function whyInvalid(acknowledgements: readonly Acknowledgement[]): string
       return `the range ${firstOffset} to ${lastOffset} is invalid: send ranges in order of offset, without overlaps`;
     }
     before = lastOffset;
-    const delayMs = each.type === 'release' ? (each.delayMs ?? 0) : 0;
+    const delayMs = each.type === 'release' || each.type === 'postpone' ? (each.delayMs ?? 0) : 0;
     if (!(delayMs >= 0 && delayMs <= DELAY_MAX_MS)) {
       return `offset ${firstOffset} cannot be delayed by ${delayMs} ms: use 0 to ${DELAY_MAX_MS} ms (30 days)`;
     }
@@ -50,6 +50,28 @@ export function whyNotHeld(
     }
   }
   return undefined;
+}
+
+/** Returns why `member` may not keep a job that it got from an earlier leader, or undefined (invariant S7). */
+export function whyNotClaimable(
+  jobs: UnfinishedJobs,
+  member: string,
+  { offset, leaderEpoch, attempt }: JobClaim,
+): string | undefined {
+  const { state, deliveryCount, member: holder } = jobs.statusOf(offset, 0);
+  // The worker repeats a claim that was granted, because it has missed the answer.
+  if (holder === member && deliveryCount === attempt && jobs.window.find(offset)?.isClaimed)
+    return undefined;
+  if (jobs.isCancelled(offset)) return 'the job was cancelled';
+  if (state === 'done' || state === 'failed') return 'the job is already finished';
+  if (!jobs.claimants.awaits(member, leaderEpoch))
+    return 'the worker has reported too late, or the queue was reset';
+  // Only first deliveries can be missing from the stored state.
+  const isLatest =
+    state === 'held'
+      ? holder === undefined && deliveryCount === attempt
+      : deliveryCount === 0 && attempt === 1;
+  return isLatest ? undefined : 'the job was released or delivered again';
 }
 
 function explanation(jobs: UnfinishedJobs, member: string, offset: number): string {

@@ -5,7 +5,7 @@
  *     varlong  its offset, minus the previous job's (for the first job, minus the page's number)
  *     varlong  its due time, minus the previous job's
  *     varint   delivery count
- *     varint   hash of the key, `NO_KEY` or `UNKNOWN_KEY`
+ *     varint   hash of the key, `NO_KEY` or `UNKNOWN_KEY`; a postponed job's hash has `POSTPONED_BIT` added
  */
 import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 
@@ -15,7 +15,16 @@ export interface DelayedJob {
   readonly dueMs: number;
   readonly deliveryCount: number;
   readonly key: number;
+  /** Whether a worker has postponed the job. It is stored only with a key's hash. */
+  readonly isPostponed?: boolean;
 }
+
+/** Hashes of keys are below this number. */
+const POSTPONED_BIT = 2 ** 30;
+
+/** Whether a job has been with a worker. In a key-ordered queue, later jobs with its key then wait for it. */
+export const wasStarted = (job: Pick<DelayedJob, 'deliveryCount' | 'isPostponed'>): boolean =>
+  job.deliveryCount > 0 || job.isPostponed === true;
 
 const writer = new ByteWriter();
 
@@ -24,9 +33,11 @@ export function encodePage(page: number, jobs: readonly DelayedJob[]): Uint8Arra
   writer.reset();
   let beforeOffset = page;
   let beforeMs = 0;
-  for (const { offset, dueMs, deliveryCount, key } of jobs) {
+  for (const { offset, dueMs, deliveryCount, key, isPostponed } of jobs) {
     writer.varlong(offset - beforeOffset).varlong(dueMs - beforeMs);
-    writer.varint(deliveryCount).varint(key);
+    writer
+      .varint(deliveryCount)
+      .varint(isPostponed === true && key >= 0 ? key + POSTPONED_BIT : key);
     beforeOffset = offset;
     beforeMs = dueMs;
   }
@@ -41,7 +52,10 @@ export function decodePage(page: number, bytes: Uint8Array): DelayedJob[] {
   while (reader.remaining > 0) {
     offset += reader.varlong();
     dueMs += reader.varlong();
-    jobs.push({ offset, dueMs, deliveryCount: reader.varint(), key: reader.varint() });
+    const job = { offset, dueMs, deliveryCount: reader.varint(), key: reader.varint() };
+    jobs.push(
+      job.key < POSTPONED_BIT ? job : { ...job, key: job.key - POSTPONED_BIT, isPostponed: true },
+    );
   }
   return jobs;
 }

@@ -1,7 +1,7 @@
 /** The delayed jobs of one share partition, stored in encoded chunks (pages) that a heap orders by due time. */
 import { assert } from '@relevo/base/assert';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { decodePage, encodePage } from './delay-page.ts';
+import { decodePage, encodePage, wasStarted } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
 import { firstIndexWhere } from './offset-ranges.ts';
 import { PageTable } from './page-table.ts';
@@ -168,7 +168,7 @@ export class DelayedJobs {
   }
 }
 
-const blocksKey = ({ deliveryCount, key }: DelayedJob): boolean => deliveryCount > 0 && key >= 0;
+const blocksKey = (job: DelayedJob): boolean => wasStarted(job) && job.key >= 0;
 
 const byOffset = (a: DelayedJob, b: DelayedJob): number => a.offset - b.offset;
 

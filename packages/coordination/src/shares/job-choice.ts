@@ -9,6 +9,8 @@ import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
 export interface Demand {
   readonly member: string;
+  /** The current leader epoch, if the member can present its jobs to the next leader. */
+  readonly claimEpoch?: number | undefined;
   readonly maxRecords: number;
   /** Whether `maxRecords` is a hard limit. If false, it may be exceeded to complete a record batch. */
   readonly isStrict: boolean;

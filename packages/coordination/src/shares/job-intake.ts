@@ -1,5 +1,6 @@
 /** Makes a queue's jobs available to workers: new records from the log, and delayed jobs that have become due. */
 import { DELIVER_AT_AHEAD_MAX_MS } from '@relevo/domain/queue-headers';
+import { wasStarted } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
 import { NO_KEY, UNKNOWN_KEY } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
@@ -102,7 +103,7 @@ export function admitDue(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number
     const job = jobs.delayed.takeDue(wallMs);
     if (job === undefined) return;
     const retryMs = rules.isOrderedByKey ? jobs.delayed.retryMsOf(job.key) : undefined;
-    if (retryMs === undefined || job.deliveryCount > 0) jobs.window.add(only(job.offset), job);
+    if (retryMs === undefined || wasStarted(job)) jobs.window.add(only(job.offset), job);
     // A failed job with the same key must be retried first, so delay this job until that retry.
     // Delay it by at least 1 ms, or with equal due times this loop would pick it again.
     else jobs.delayed.add([{ ...job, dueMs: Math.max(retryMs, job.dueMs + 1) }]);
@@ -122,7 +123,7 @@ export function postponeBlocked(jobs: UnfinishedJobs): void {
     const { firstOffset: offset, deliveryCount, key } = range;
     const retryMs = delayed.retryMsOf(key);
     if (retryMs === undefined) continue;
-    if (deliveryCount > 0) window.change(range, { dueMs: 0 });
+    if (wasStarted(range)) window.change(range, { dueMs: 0 });
     else {
       window.remove(range);
       delayed.add([{ offset, deliveryCount, key, dueMs: retryMs }]);

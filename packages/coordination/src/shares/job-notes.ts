@@ -1,5 +1,5 @@
 /** Stores the errors, progress reports and results of jobs ("notes"), up to a time limit and a size limit. */
-import { utf8Decode } from '@relevo/base/bytes';
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
@@ -19,8 +19,16 @@ const KIND = {
   progress: 3,
   accepted: 4,
   failed: 5,
+  cancelling: 6,
+  cancelled: 7,
 } as const;
-const KINDS_OF_UNFINISHED = [KIND.firstError, KIND.lastError, KIND.rejected, KIND.progress];
+const KINDS_OF_UNFINISHED = [
+  KIND.firstError,
+  KIND.lastError,
+  KIND.rejected,
+  KIND.progress,
+  KIND.cancelling,
+];
 /** How long an unfinished job's errors and progress are kept. It must exceed the longest delivery delay. */
 const UNFINISHED_MS = 2 * DELAY_MAX_MS;
 /** The estimated memory overhead of one stored job error, progress report or result. */
@@ -28,6 +36,8 @@ const NOTE_BYTES = 512;
 const FROZEN_BYTES_MIN = 256 * 1024;
 const EVICTIONS_PER_WRITE_MAX = 5_000;
 const NO_DATA: Uint8Array = new Uint8Array(0);
+const NO_REASON = utf8Encode('the worker rejected the job without a reason');
+const NO_ERROR = utf8Encode('the job was released without an error until it had no attempts left');
 
 interface Note extends ShareJobNoteValue {
   readonly key: ShareJobNoteKey;
@@ -46,6 +56,13 @@ export class JobNotes {
   /** The errors and progress of unfinished jobs. They are separate, so finished jobs' results cannot evict them. */
   readonly #ofUnfinished: Shelf = { notes: new Map(), bytes: 0 };
   readonly #ofFinished: Shelf = { notes: new Map(), bytes: 0 };
+  /** The errors of jobs that have failed for good. They are separate, so that a flood of results cannot evict them. */
+  readonly #ofFailed: Shelf = { notes: new Map(), bytes: 0 };
+  /** The marks of cancelled jobs that are not finished yet. They are never evicted, or the jobs would run. */
+  readonly #ofCancelling: Shelf = { notes: new Map(), bytes: 0 };
+  readonly #evictable = [this.#ofFinished, this.#ofUnfinished, this.#ofFailed];
+  /** The offsets in `#ofCancelling`, by store id. */
+  readonly #cancelling = new Map<string, Set<number>>();
   readonly #budgets: StateBudgets | undefined;
   /** While the broker's memory budget for job results is full, they may not grow beyond this size. */
   #frozenBytes: number | undefined;
@@ -57,7 +74,23 @@ export class JobNotes {
 
   /** The estimated heap size of all stored job errors, progress and results. Their payloads are off-heap. */
   get heapBytes(): number {
-    return NOTE_BYTES * (this.#ofUnfinished.notes.size + this.#ofFinished.notes.size);
+    return NOTE_BYTES * this.#evictable.reduce((sum, { notes }) => sum + notes.size, 0);
+  }
+
+  get cancellingBytes(): number {
+    return this.#ofCancelling.bytes;
+  }
+
+  /** Returns the sorted offsets of a share partition's jobs that are cancelled, but not finished yet. */
+  cancellingIn(storeId: string): number[] {
+    return [...(this.#cancelling.get(storeId) ?? [])].sort((a, b) => a - b);
+  }
+
+  /** Returns the errors of all jobs that have failed for good, newest first. */
+  failed(wallMs: number): Note[] {
+    return [...this.#ofFailed.notes.values()]
+      .filter(({ expiresMs }) => expiresMs > wallMs)
+      .reverse();
   }
 
   historyOf(storeId: string, offset: number, wallMs: number): JobHistory {
@@ -70,6 +103,7 @@ export class JobNotes {
     return {
       state: accepted ? 'accepted' : failed ? 'failed' : 'done',
       deliveryCount: (accepted ?? failed)?.deliveryCount ?? 0,
+      isCancelled: (notes[KIND.cancelled] ?? notes[KIND.cancelling]) && true,
       progress: notes[KIND.progress]?.data,
       result: accepted?.data,
       error,
@@ -103,13 +137,13 @@ export class JobNotes {
   }
 
   *keys(): Generator<ShareJobNoteKey> {
-    for (const { notes } of [this.#ofUnfinished, this.#ofFinished])
+    for (const { notes } of [...this.#evictable, this.#ofCancelling])
       for (const { key } of notes.values()) yield key;
   }
 
   /** Yields tombstones for the job results and errors that have expired, or whose queue was reset or deleted. */
   *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
-    for (const { notes } of [this.#ofUnfinished, this.#ofFinished]) {
+    for (const { notes } of [...this.#evictable, this.#ofCancelling]) {
       for (const { key, expiresMs } of notes.values()) {
         if (expiresMs <= wallMs || !usedStores.has(key.storeId))
           yield recordOf(shareJobNoteRecord, key);
@@ -127,30 +161,38 @@ export class JobNotes {
     shelf.notes.delete(name);
     if (value !== undefined)
       shelf.notes.set(name, { ...value, key, data: new Uint8Array(value.data) });
+    if (key.kind !== KIND.cancelling) return;
+    const offsets = this.#cancelling.get(key.storeId) ?? new Set<number>();
+    if (value !== undefined) this.#cancelling.set(key.storeId, offsets.add(key.offset));
+    else if (offsets.delete(key.offset) && offsets.size === 0) this.#cancelling.delete(key.storeId);
   }
 
   #shelfOf(kind: number): Shelf {
-    return kind === KIND.accepted || kind === KIND.failed ? this.#ofFinished : this.#ofUnfinished;
+    if (kind === KIND.failed) return this.#ofFailed;
+    if (kind === KIND.cancelling) return this.#ofCancelling;
+    return kind === KIND.accepted || kind === KIND.cancelled
+      ? this.#ofFinished
+      : this.#ofUnfinished;
   }
 
   #ofJob(storeId: string, offset: number): NotesOfJob {
-    return Object.values(KIND).map((kind) =>
-      this.#shelfOf(kind).notes.get(nameOf({ storeId, offset, kind })),
-    );
+    return Object.values(KIND).map((kind) => {
+      const { notes } = this.#shelfOf(kind);
+      return notes.size === 0 ? undefined : notes.get(nameOf({ storeId, offset, kind }));
+    });
   }
 
   #evictions(): CoordinatorRecord[] {
     const records: CoordinatorRecord[] = [];
-    const [unfinished, finished] = [this.#ofUnfinished, this.#ofFinished];
-    const bytes = unfinished.bytes + finished.bytes;
+    const bytes = this.#evictable.reduce((sum, shelf) => sum + shelf.bytes, 0);
     const isFull = this.#budgets?.hasRoom('job_results') === false;
     this.#frozenBytes = isFull
       ? (this.#frozenBytes ?? Math.max(bytes, FROZEN_BYTES_MIN))
       : undefined;
     let excess = bytes - Math.min(this.#bytesMax, this.#frozenBytes ?? Infinity);
     if (excess <= 0) return records;
-    const larger = unfinished.bytes > finished.bytes ? unfinished : finished;
-    for (const note of larger.notes.values()) {
+    const largest = this.#evictable.reduce((a, b) => (b.bytes > a.bytes ? b : a));
+    for (const note of largest.notes.values()) {
       records.push(recordOf(shareJobNoteRecord, note.key));
       excess -= bytesOf(note);
       if (excess <= 0 || records.length === EVICTIONS_PER_WRITE_MAX) break;
@@ -160,11 +202,17 @@ export class JobNotes {
 }
 
 function apply(event: JobEvent, notes: NotesOfJob, wallMs: number, retentionMs: number): void {
-  const { type, deliveryCount } = event;
-  const data = (type === 'failed' ? lastErrorIn(notes) : event)?.data ?? NO_DATA;
+  const { deliveryCount } = event;
+  const type = event.cancellation ?? event.type;
+  const data =
+    type === 'failed'
+      ? (lastErrorIn(notes)?.data ?? (notes[KIND.rejected] ? NO_REASON : NO_ERROR))
+      : (event.data ?? NO_DATA);
   const note = { deliveryCount, data, expiresMs: wallMs + UNFINISHED_MS };
   if (type === 'error') notes[notes[KIND.firstError] ? KIND.lastError : KIND.firstError] = note;
   else if (type === 'rejected' || type === 'progress') notes[KIND[type]] = note;
+  else if (type === 'cancelling')
+    notes[KIND.cancelling] = { ...note, expiresMs: Number.MAX_SAFE_INTEGER };
   else {
     for (const kind of KINDS_OF_UNFINISHED) notes[kind] = undefined;
     if (type !== 'done' && retentionMs > 0)

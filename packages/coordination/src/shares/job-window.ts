@@ -32,6 +32,10 @@ interface Facts {
   wasAbandoned: boolean;
   /** Whether the share coordinator may have stored a progress report for the job. */
   hasProgress: boolean;
+  /** Whether the holder has the job from an earlier leader. */
+  isClaimed: boolean;
+  /** Whether a worker has postponed the job. Later jobs with its key wait for it, as they do for a retry. */
+  isPostponed: boolean;
 }
 
 export type JobRange = Readonly<Facts>;
@@ -65,6 +69,8 @@ export class JobWindow {
       isInOneBatch: facts.isInOneBatch ?? false,
       wasAbandoned: false,
       hasProgress: facts.hasProgress ?? false,
+      isClaimed: false,
+      isPostponed: facts.isPostponed ?? false,
     };
     this.#ranges.splice(this.#indexOf(firstOffset), 0, range);
     this.#count(range, 1);

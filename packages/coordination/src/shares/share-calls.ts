@@ -43,9 +43,26 @@ export interface DeadLetterBatch {
   readonly offsets: readonly number[];
 }
 
-/** What has happened to a job. `done`: it was accepted without a result. */
+/** A worker that may hold jobs of a share partition, and can present them to the partition's next leader. */
+export interface Claimant {
+  readonly memberId: string;
+  /** The leader epoch in which the worker was put on the list. Its locks from earlier epochs are void. */
+  readonly sinceEpoch: number;
+}
+
+export interface FailedJob {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly attempts: number;
+  readonly error: string;
+}
+
+/** What has happened to a job. `done`: it was accepted without a result, or is cancelled. */
 export interface JobEvent {
   readonly type: 'error' | 'rejected' | 'progress' | 'accepted' | 'failed' | 'done';
+  /** Set with `done` for a cancelled job. `cancelling`: it still runs, or was not read from the log yet. */
+  readonly cancellation?: 'cancelling' | 'cancelled' | undefined;
   readonly offset: number;
   readonly deliveryCount: number;
   /** Depending on the event's type: the job's error or rejection reason in UTF-8, its progress, or its result. */
@@ -57,6 +74,8 @@ export interface StateChange {
   readonly window: StoredWindow;
   readonly pages: readonly StoredPage[];
   readonly events: readonly JobEvent[];
+  /** The new list of claimants; undefined: it has not changed. */
+  readonly claimants?: readonly Claimant[] | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
 }
 
@@ -72,6 +91,9 @@ export interface OpenedState {
   readonly stateEpoch: number;
   readonly window: StoredWindow;
   readonly pageCount: number;
+  readonly claimants?: readonly Claimant[] | undefined;
+  /** The sorted offsets of the jobs that are cancelled, but not finished yet. */
+  readonly cancelled?: readonly number[] | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
 }
 
@@ -114,6 +136,17 @@ export type ShareCalls = {
   readonly histories: [
     SharePartitionId & { readonly offsets: readonly number[] },
     readonly JobHistory[],
+  ];
+  /** Fails if the coordinator lacks the memory to remember another cancelled job. */
+  readonly admitCancellation: [OfGroup, null];
+  /** Lists the jobs in these topics that have failed for good, newest first. */
+  readonly failed: [
+    OfGroup & {
+      readonly topicIds: readonly string[];
+      readonly skip: number;
+      readonly limit: number;
+    },
+    { readonly jobs: readonly FailedJob[]; readonly total: number },
   ];
   readonly describe: [OfGroup, readonly PartitionStart[]];
   readonly reset: [OfGroup & { readonly starts: readonly PartitionStart[] }, null];

@@ -9,7 +9,9 @@
  *     acquired    accept, gap                             finished
  *     acquired    release                                 available or delayed
  *     acquired    give back, lock ends, member is gone    available
- *     acquired    the leader changes                      available; the attempt does not count
+ *     acquired    postpone                                delayed; the attempt does not count
+ *     acquired    the leader changes                      acquired if claimed; else available, and the attempt does not count
+ *     any         cancel                                  finished; an acquired job only when its lock ends
  *     acquired    reject, or its last attempt fails       archiving; finished without a dead-letter topic
  *     archiving   its dead letter is written              finished
  *
@@ -19,7 +21,9 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
 import type { CallRefusal, Now } from '../shard.ts';
-import { whyInvalid, whyNotHeld } from './acknowledgement-checks.ts';
+import { whyInvalid, whyNotClaimable, whyNotHeld } from './acknowledgement-checks.ts';
+import { dropCancelled, endCancellation, markCancelled } from './cancelled-jobs.ts';
+import { memberIdOf } from './claimants.ts';
 import { choose } from './job-choice.ts';
 import type { Demand } from './job-choice.ts';
 import {
@@ -36,7 +40,7 @@ import { appendRange, offsetsOf, only, sizeOf } from './offset-ranges.ts';
 import type { OpenedState } from './share-calls.ts';
 import { backoffAfter } from './share-rules.ts';
 import type { ShareRules } from './share-rules.ts';
-import type { Acknowledgement, AcquiredRange, OffsetRange } from './share-types.ts';
+import type { Acknowledgement, AcquiredRange, JobClaim, OffsetRange } from './share-types.ts';
 import { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /**
@@ -48,7 +52,12 @@ const TAKEOVER_MS = 3_000;
 const FAILED_PART_RECORDS = 64;
 /** A stand-in due time for jobs that are loaded as already due. It sorts them before all other delayed jobs. */
 const LONG_AGO_MS = 1;
-const UNLOCKED = { member: undefined, grant: 0, lockedUntilMs: Infinity } as const;
+const UNLOCKED = {
+  member: undefined,
+  grant: 0,
+  lockedUntilMs: Infinity,
+  isClaimed: false,
+} as const;
 
 /** Records that are locked for a member, but not sent yet. Every grant must be passed to `deliver`. */
 export interface Grant {
@@ -69,6 +78,9 @@ export type JobOutcome =
   | 'abandoned'
   | 'rejected'
   | 'exhausted'
+  | 'claimed'
+  | 'postponed'
+  | 'cancelled'
   | 'deleted';
 
 interface Failure {
@@ -83,6 +95,8 @@ export class SharePartition {
   #rules: ShareRules;
   #lastGrant = 0;
   #logStartOffset = 0;
+  /** The log must be read up to this offset, because a worker claims a job below it. */
+  #claimedEndOffset = 0;
   /** No lock ends before this time. */
   #nextExpiryMs = Infinity;
   /** True if the last `acquire` left no job to hand out, and nothing has changed since. */
@@ -96,13 +110,17 @@ export class SharePartition {
 
   /** Loads stored state. `graceMs` is how long members may keep working on jobs from the previous leader. */
   restore(
-    { window, deadLetters }: OpenedState,
+    { window, deadLetters, claimants = [], cancelled = [] }: OpenedState,
     { logEndOffset, graceMs }: { readonly logEndOffset: number; readonly graceMs: number },
     now: Now,
   ): void {
     const { jobs } = this;
     const { isOrderedByKey, lockDurationMs } = this.#rules;
-    const waitMs = isOrderedByKey ? Math.min(Math.max(TAKEOVER_MS, graceMs), lockDurationMs) : 0;
+    const claimMs = claimants.length > 0 ? Math.min(graceMs, lockDurationMs) : 0;
+    jobs.claimants.restore(claimants, now.monotonicMs + claimMs);
+    const waitMs = isOrderedByKey
+      ? Math.min(Math.max(TAKEOVER_MS, graceMs), lockDurationMs)
+      : claimMs;
     this.#nextExpiryMs = now.monotonicMs + waitMs;
     for (const range of window.ranges) {
       const wasHeld = range.state === 'acquired';
@@ -112,11 +130,16 @@ export class SharePartition {
     }
     jobs.endOffset = window.endOffset;
     jobs.deadLetters = deadLetters;
+    jobs.cancelled = [...cancelled];
     if (window.endOffset > logEndOffset) {
       // An unclean election has truncated the log. Forget the jobs beyond its end, as their offsets
       // get reused.
       this.#count('deleted', jobs.drop(logEndOffset, Infinity));
       jobs.endOffset = logEndOffset;
+      jobs.changed();
+    }
+    for (const offset of cancelled.filter((each) => each >= logEndOffset)) {
+      endCancellation(jobs, offset, 'done');
       jobs.changed();
     }
   }
@@ -130,7 +153,7 @@ export class SharePartition {
 
   /** Whether the share partition needs more records from the log, starting at `jobs.endOffset`. */
   get wantsMore(): boolean {
-    return wantsMore(this.jobs, this.#isExhausted);
+    return wantsMore(this.jobs, this.#isExhausted || this.jobs.endOffset < this.#claimedEndOffset);
   }
 
   /** The first offset whose record key must be read from the log before a key-ordered queue can deliver jobs. */
@@ -141,7 +164,9 @@ export class SharePartition {
   /** Adds the records of the log's next batch as jobs. Returns false if a limit was reached before its end. */
   scan(batch: BatchJobs, now: Now): boolean {
     this.#isExhausted = false;
-    return scan(this.jobs, batch, this.#rules, now.wallMs);
+    const isComplete = scan(this.jobs, batch, this.#rules, now.wallMs);
+    this.#dropCancelled();
+    return isComplete;
   }
 
   /** Drops the jobs below the new log start offset, except those that a member has acquired. Returns how many. */
@@ -154,6 +179,7 @@ export class SharePartition {
     jobs.endOffset = Math.max(jobs.endOffset, offset);
     if (deleted > 0) jobs.changed();
     this.#count('deleted', deleted);
+    this.#dropCancelled();
     return deleted;
   }
 
@@ -171,7 +197,7 @@ export class SharePartition {
   get mayDeliver(): boolean {
     const { available, acquired } = this.jobs.window.counts;
     const hasJobs = available > 0 && acquired < this.#rules.locksMax && !this.#isExhausted;
-    return hasJobs && this.firstUnknownKey === undefined;
+    return hasJobs && !this.jobs.claimants.areAwaited && this.firstUnknownKey === undefined;
   }
 
   acquire(demand: Demand, now: Now): Grant | undefined {
@@ -184,7 +210,9 @@ export class SharePartition {
     if (choice.ranges.length === 0) return undefined;
     const id = ++this.#lastGrant;
     const ranges: OffsetRange[] = [];
-    let needsWrite = this.#rules.isOrderedByKey;
+    if (demand.claimEpoch !== undefined)
+      jobs.claimants.add(demand.member, demand.claimEpoch, now.monotonicMs);
+    let needsWrite = this.#rules.isOrderedByKey || jobs.claimants.unstored !== undefined;
     for (const range of choice.ranges.flatMap((part) => jobs.window.isolate(part))) {
       const { firstOffset, lastOffset } = range;
       const deliveryCount = range.deliveryCount + 1;
@@ -240,7 +268,52 @@ export class SharePartition {
     for (const each of acknowledgements) {
       for (const range of this.jobs.window.isolate(each)) this.#apply(each, range, now);
     }
+    this.#dropCancelled();
     return undefined;
+  }
+
+  /**
+   * Lets a worker keep the jobs that it got from earlier leaders. `claims` must list them all.
+   * Returns the reason for each refused claim, or undefined if more of the log must be read first.
+   */
+  claim(member: string, claims: readonly JobClaim[], now: Now): Map<JobClaim, string> | undefined {
+    this.tick(now);
+    const { jobs } = this;
+    const { claimants, window, delayed } = jobs;
+    if (claimants.awaits(member) && claims.length > 0) {
+      const endOffset = claims.reduce((end, { offset }) => Math.max(end, offset + 1), 0);
+      this.#claimedEndOffset = Math.max(this.#claimedEndOffset, endOffset);
+      if (jobs.endOffset < endOffset || this.firstUnknownKey !== undefined) return undefined;
+    }
+    const refused = new Map<JobClaim, string>();
+    for (const claim of claims) {
+      const { offset, attempt: deliveryCount } = claim;
+      const why = whyNotClaimable(jobs, member, claim);
+      if (why !== undefined) {
+        refused.set(claim, why);
+        continue;
+      }
+      // The previous leader may have delivered a delayed job before it stored that the job was due.
+      if (delayed.removeSome(offset, offset + 1) > 0) window.add(only(offset), {});
+      for (const range of window.isolate(only(offset))) {
+        window.change(range, { state: 'acquired', member, deliveryCount, isClaimed: true });
+        this.#lock(range, now);
+        this.#count('claimed', 1);
+      }
+    }
+    claimants.reported(member);
+    // Unclaimed jobs may run at workers that cannot claim, so a key-ordered queue waits longer for them.
+    if (!claimants.areAwaited && !this.#rules.isOrderedByKey)
+      for (const range of window.ranges.filter(isUnclaimed)) this.#giveBack(range);
+    this.#dropCancelled();
+    return refused;
+  }
+
+  /** Cancels the job at `offset`, which must be in the log. See `markCancelled`. */
+  cancel(offset: number): boolean {
+    const isNew = markCancelled(this.jobs, offset);
+    this.#dropCancelled();
+    return isNew;
   }
 
   releaseAll(member: string): void {
@@ -249,6 +322,8 @@ export class SharePartition {
       if (range.grant === 0) this.#fail(range, { type: 'abandoned', error });
       else this.#giveBack(range);
     }
+    this.jobs.claimants.remove(memberIdOf(member));
+    this.#dropCancelled();
   }
 
   /** Marks these failed jobs as finished, once they are written to the dead-letter topic. */
@@ -261,7 +336,9 @@ export class SharePartition {
   // ------------------------------------------------------------------------------------------ time
 
   tick(now: Now): void {
+    if (now.monotonicMs >= this.jobs.claimants.waitEndMs) this.jobs.claimants.endWait();
     this.#expireLocks(now);
+    this.#dropCancelled();
     if (nextAdmissionMs(this.jobs, this.#rules) > now.wallMs) return;
     admitDue(this.jobs, this.#rules, now.wallMs);
     this.#isExhausted = false;
@@ -270,7 +347,7 @@ export class SharePartition {
   /** When to call `tick`, in monotonic time; Infinity: never. */
   nextDeadlineMs(now: Now): number {
     const dueInMs = nextAdmissionMs(this.jobs, this.#rules) - now.wallMs;
-    return Math.min(this.#nextExpiryMs, now.monotonicMs + dueInMs);
+    return Math.min(this.#nextExpiryMs, this.jobs.claimants.waitEndMs, now.monotonicMs + dueInMs);
   }
 
   #expireLocks({ monotonicMs }: Now): void {
@@ -298,6 +375,7 @@ export class SharePartition {
     const { jobs } = this;
     switch (action.type) {
       case 'accept':
+        if (jobs.isCancelled(range.firstOffset)) endCancellation(jobs, range.firstOffset, 'done');
         // The bytes are copied, because the protocol handler may reuse their buffer.
         if (action.result !== undefined)
           jobs.report('accepted', range, new Uint8Array(action.result));
@@ -322,7 +400,27 @@ export class SharePartition {
         return this.#lock(range, now);
       case 'giveBack':
         return this.#giveBack(range);
+      case 'postpone': {
+        const dueMs = now.wallMs + Math.ceil(action.delayMs);
+        const job = {
+          dueMs,
+          deliveryCount: range.deliveryCount - 1,
+          key: range.key,
+          isPostponed: true,
+        };
+        this.#count('postponed', sizeOf(range));
+        jobs.window.remove(range);
+        jobs.delayed.add(offsetsOf(range).map((offset) => ({ ...job, offset })));
+        return this.#changed();
+      }
     }
+  }
+
+  #dropCancelled(): void {
+    const count = this.jobs.cancelled.length === 0 ? 0 : dropCancelled(this.jobs);
+    if (count === 0) return;
+    this.#count('cancelled', count);
+    this.#isExhausted = false;
   }
 
   #lock(range: JobRange, now: Now): void {
@@ -354,6 +452,8 @@ export class SharePartition {
   #endAttempt(range: JobRange, { type, dueMs }: Failure): void {
     const { window, delayed } = this.jobs;
     const { deliveryCount, key } = range;
+    // A cancelled job gets neither a retry nor a dead letter. Its range always has only that job.
+    if (this.jobs.isCancelled(range.firstOffset)) return this.#finish(range);
     if (type === 'rejected' || deliveryCount >= this.#rules.deliveryCountLimit) {
       if (type !== 'rejected') this.#count('exhausted', sizeOf(range));
       if (!this.#rules.hasDeadLetters) return this.#archive(range);
@@ -382,6 +482,9 @@ export class SharePartition {
     this.jobs.changed();
   }
 }
+
+const isUnclaimed = ({ state, member }: JobRange): boolean =>
+  state === 'acquired' && member === undefined;
 
 const haveSameCount = (a: AcquiredRange, b: AcquiredRange): boolean =>
   a.deliveryCount === b.deliveryCount;

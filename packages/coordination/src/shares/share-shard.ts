@@ -2,6 +2,8 @@
  * The share coordinator for one partition of `__share_group_state`. It stores the state of share
  * partitions. For each, it accepts writes from only one leader, and in sequence (invariant S4).
  */
+import { defined } from '@relevo/base/assert';
+import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
@@ -37,6 +39,7 @@ import type {
 } from './share-calls.ts';
 import {
   ShareStates,
+  claimantsRecord,
   hasDeadLetters,
   pageRecord,
   snapshotRecord,
@@ -49,6 +52,7 @@ import type { ShareState } from './share-states.ts';
 
 const SHARE_PARTITIONS_MAX = 100_000;
 const STATE_BYTES = 1_000;
+const CLAIMANT_BYTES = 150;
 const PAGES_PER_CALL_MAX = 2_000;
 /** How often expired job results and errors are deleted. */
 const SWEEP_EVERY_MS = 60_000;
@@ -118,10 +122,14 @@ export class ShareShard implements Shard<
   }
 
   sizes(): StateSizes {
-    return { queues: this.#states.count * STATE_BYTES, job_results: this.#notes.heapBytes };
+    const { count, claimantCount } = this.#states;
+    const queues =
+      count * STATE_BYTES + claimantCount * CLAIMANT_BYTES + this.#notes.cancellingBytes;
+    return { queues, job_results: this.#notes.heapBytes };
   }
 
   newState({ kind, request }: RequestOf<ShareCalls>): NewState | undefined {
+    if (kind === 'admitCancellation') return { kinds: ['queues'], isGrowth: true };
     if (kind !== 'open' && kind !== 'reset') return undefined;
     if (kind === 'open' && (request.startOffset === undefined || this.#states.find(request)))
       return undefined;
@@ -160,6 +168,10 @@ export class ShareShard implements Shard<
           ),
         };
       }
+      case 'admitCancellation':
+        return { response: null };
+      case 'failed':
+        return this.#failed(request, now);
       case 'describe': {
         const states = this.#states.ofGroup(request.group);
         return { response: states.filter((state) => this.#hasTopic(state)).map(startOf) };
@@ -205,16 +217,39 @@ export class ShareShard implements Shard<
     const isRepeated = writer.writerId === writerId;
     const stateEpoch = snapshot.stateEpoch + (isRepeated ? 0 : 1);
     const pageCount = this.#states.pagesOf(state).size;
-    const opened = { stateEpoch, window, pageCount, deadLetters: writer.deadLetters[0] };
+    // A reset or an import from a mirror's source replaces the writer id. No earlier lock may be claimed after that.
+    const isReplaced = writer.writerId === ZERO_UUID || writer.writerId === CARRIED;
+    const claimants = isReplaced ? undefined : state.claimants;
+    const cancelled = this.#notes.cancellingIn(writer.storeId);
+    const opened = {
+      stateEpoch,
+      window,
+      pageCount,
+      claimants,
+      cancelled,
+      deadLetters: writer.deadLetters[0],
+    };
     if (isRepeated) return { response: { state: opened } };
     return {
       response: { state: opened },
       records: [
         snapshotRecord(key, { ...snapshot, stateEpoch, leaderEpoch }, window, now.wallMs),
         recordOf(shareWriterRecord, key, { ...writer, writerId, sequence: 0 }),
+        ...(claimants === state.claimants ? [] : [claimantsRecord(key, [])]),
       ],
       notices: [{ group, topic, partition, offset: window.startOffset }],
     };
+  }
+
+  #failed({ group, topicIds, skip, limit }: ShareCalls['failed'][0], now: Now): Answer<'failed'> {
+    const states = this.#states.ofGroup(group).filter(({ key }) => topicIds.includes(key.topicId));
+    const stores = new Map(states.map(({ key, writer }) => [writer.storeId, key]));
+    const all = this.#notes.failed(now.wallMs).filter(({ key }) => stores.has(key.storeId));
+    const jobs = all.slice(skip, skip + limit).map(({ key, deliveryCount: attempts, data }) => {
+      const { topicId, partition } = defined(stores.get(key.storeId), 'the store of a listed job');
+      return { topicId, partition, offset: key.offset, attempts, error: utf8Decode(data) };
+    });
+    return { response: { jobs, total: all.length } };
   }
 
   #worksAtSource({ group, topicId }: SharePartitionId): boolean {
@@ -259,6 +294,7 @@ export class ShareShard implements Shard<
       ...request.pages.map((page) => pageRecord(writer.storeId, page)),
       ...this.#notes.decide(writer.storeId, events, wallMs, resultRetentionMs),
     ];
+    if (request.claimants) records.push(claimantsRecord(key, request.claimants));
     return { response: null, records };
   }
 

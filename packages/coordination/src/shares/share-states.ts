@@ -1,9 +1,10 @@
 /**
- * The stored share partitions of one coordinator. Each has up to three records with the same key fields:
+ * The stored share partitions of one coordinator. Each has up to four records with the same key fields:
  *
  *     ShareSnapshot   the states of its offset ranges, and its epochs
  *     ShareUpdate     ALL changes since that snapshot, because compaction keeps only the last update
  *     ShareWriter     which leader may write, the number of its last write, and the store id
+ *     ShareClaimants  the workers whose claims the next leader waits for; mirrors do not copy it
  *
  * Delayed jobs and job results are separate records, keyed by the store id. An offset reset picks a new
  * store id, and the records of the old one are deleted gradually.
@@ -15,6 +16,7 @@ import {
 } from '@relevo/kafka-protocol/coordinator-record';
 import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
 import {
+  shareClaimantsRecord,
   shareDelayPageRecord,
   shareSnapshotRecord,
   shareUpdateRecord,
@@ -27,7 +29,7 @@ import type { ShareWriterValue } from '@relevo/kafka-protocol/gen/share-writer-v
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import { PageTable } from './page-table.ts';
-import type { SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
+import type { Claimant, SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
 import { batchesOf, changedBatches, isArchiving, windowOf } from './state-batches.ts';
 
 /** The types of the `__share_group_state` records that hold a share partition's state. */
@@ -44,6 +46,7 @@ interface Parts {
   snapshot?: ShareSnapshotValue | undefined;
   update?: ShareUpdateValue | undefined;
   writer?: ShareWriterValue | undefined;
+  claimants?: readonly Claimant[] | undefined;
 }
 
 export interface ShareState extends Readonly<Parts> {
@@ -55,6 +58,8 @@ export class ShareStates {
   readonly #groups = new Map<string, Map<string, Parts>>();
   readonly #pages = new Map<string, PageTable>();
   #count = 0;
+  /** The number of claimants in all share partitions. */
+  claimantCount = 0;
 
   get count(): number {
     return this.#count;
@@ -97,6 +102,8 @@ export class ShareStates {
       this.#set(record, { update: valueIn(shareUpdateRecord, record) });
     } else if (type === shareWriterRecord.type) {
       this.#set(record, { writer: valueIn(shareWriterRecord, record) });
+    } else if (type === shareClaimantsRecord.type) {
+      this.#set(record, { claimants: valueIn(shareClaimantsRecord, record)?.claimants });
     } else if (type === shareDelayPageRecord.type) this.#replayPage(record);
   }
 
@@ -104,9 +111,13 @@ export class ShareStates {
     const key = decodeRecordKey(shareSnapshotRecord, record.key);
     const name = `${key.topicId}:${key.partition}`;
     const group = this.#groups.get(key.groupId) ?? new Map<string, Parts>();
-    const parts: Parts = Object.assign(group.get(name) ?? { key }, change);
+    const parts: Parts = group.get(name) ?? { key };
+    this.claimantCount -= parts.claimants?.length ?? 0;
+    Object.assign(parts, change);
+    this.claimantCount += parts.claimants?.length ?? 0;
     this.#count -= group.size;
-    if ((parts.snapshot ?? parts.update ?? parts.writer) === undefined) group.delete(name);
+    if ((parts.snapshot ?? parts.update ?? parts.writer ?? parts.claimants) === undefined)
+      group.delete(name);
     else group.set(name, parts);
     this.#count += group.size;
     if (group.size === 0) this.#groups.delete(key.groupId);
@@ -184,7 +195,14 @@ export function windowRecord(
 export const pageRecord = (storeId: string, { page, jobs }: StoredPage): CoordinatorRecord =>
   recordOf(shareDelayPageRecord, { storeId, page }, jobs.length === 0 ? undefined : { jobs });
 
-export const tombstonesOf = ({ key }: ShareState): CoordinatorRecord[] => [
+export const claimantsRecord = (
+  key: ShareSnapshotKey,
+  claimants: readonly Claimant[],
+): CoordinatorRecord =>
+  recordOf(shareClaimantsRecord, key, claimants.length === 0 ? undefined : { claimants });
+
+export const tombstonesOf = ({ key, claimants }: ShareState): CoordinatorRecord[] => [
+  ...(claimants ? [claimantsRecord(key, [])] : []),
   recordOf(shareSnapshotRecord, key),
   recordOf(shareUpdateRecord, key),
   recordOf(shareWriterRecord, key),

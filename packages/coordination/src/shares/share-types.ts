@@ -30,7 +30,18 @@ export type AcknowledgeAction =
   /** Stores a worker's progress report for one job, and restarts the job's lock timeout. */
   | { readonly type: 'progress'; readonly progress: Uint8Array }
   /** The member has not started the job. It is available again at once, and this delivery is not counted. */
-  | { readonly type: 'giveBack' };
+  | { readonly type: 'giveBack' }
+  /** The job cannot run yet. It is delivered again after `delayMs`, and this delivery is not counted. */
+  | { readonly type: 'postpone'; readonly delayMs: number };
+
+/** A job that a worker got from an earlier leader, and presents to the new one in order to keep it. */
+export interface JobClaim {
+  readonly offset: number;
+  /** The leader epoch in which the worker got its lock. */
+  readonly leaderEpoch: number;
+  /** The job's delivery count. */
+  readonly attempt: number;
+}
 
 export type Acknowledgement = OffsetRange & AcknowledgeAction;
 
@@ -49,6 +60,8 @@ export type JobState =
 
 export interface JobStatus {
   readonly state: JobState;
+  /** True for a `done` job that has ended because it was cancelled. */
+  readonly isCancelled?: boolean | undefined;
   /** How often the job was delivered. It is also 0 if that is no longer known. */
   readonly deliveryCount: number;
   /** When a `delayed` job becomes due, in ms since 1970. */

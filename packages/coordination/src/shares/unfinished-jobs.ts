@@ -1,7 +1,8 @@
 /** A leader's view of a share partition's unfinished jobs, and the changes that it has yet to persist. */
+import { Claimants } from './claimants.ts';
 import { DelayedJobs } from './delayed-jobs.ts';
 import { JobWindow } from './job-window.ts';
-import { offsetsOf, sizeOf } from './offset-ranges.ts';
+import { firstIndexWhere, offsetsOf, sizeOf } from './offset-ranges.ts';
 import type { DeadLetterBatch, JobEvent, StateChange } from './share-calls.ts';
 import type { AcquiredRange, JobStatus } from './share-types.ts';
 
@@ -16,6 +17,9 @@ const FAILED_EVENT_BYTES = 2_048;
 export class UnfinishedJobs {
   readonly window: JobWindow = new JobWindow();
   readonly delayed: DelayedJobs = new DelayedJobs();
+  readonly claimants: Claimants = new Claimants(this.window, () => this.changed());
+  /** The sorted offsets of cancelled jobs that still run, or that were not read from the log yet. */
+  cancelled: number[] = [];
   /** The first offset that the share partition has not yet read from the log. */
   endOffset = 0;
   deadLetters: DeadLetterBatch | undefined;
@@ -40,6 +44,12 @@ export class UnfinishedJobs {
     for (const offset of offsetsOf(range)) this.#events.push({ type, offset, deliveryCount, data });
     const bytes = type === 'failed' ? FAILED_EVENT_BYTES : EVENT_BYTES + (data?.length ?? 0);
     this.#eventBytes += sizeOf(range) * bytes;
+  }
+
+  /** Queues the news that a job is cancelled. Undefined takes an earlier cancellation back. */
+  reportCancellation(offset: number, cancellation: JobEvent['cancellation']): void {
+    this.#events.push({ type: 'done', offset, deliveryCount: 0, cancellation });
+    this.#eventBytes += EVENT_BYTES;
   }
 
   /** Marks the state as needing to be persisted. This may snapshot it, so call it only when it is consistent. */
@@ -71,14 +81,32 @@ export class UnfinishedJobs {
     }
   }
 
+  isCancelled(offset: number): boolean {
+    const { cancelled } = this;
+    return (
+      cancelled.length > 0 &&
+      cancelled[firstIndexWhere(cancelled, (each) => each >= offset)] === offset
+    );
+  }
+
+  /** Returns the offsets in `cancelled` that the queue has read from the log. */
+  cancelledInReach(): number[] {
+    return this.cancelled.slice(
+      0,
+      firstIndexWhere(this.cancelled, (offset) => offset >= this.endOffset),
+    );
+  }
+
   lag(highWatermark: number): number {
     const { available, acquired, archiving } = this.window.counts;
-    const unseen = Math.max(0, highWatermark - this.endOffset);
+    const cancelledUnseen = this.cancelled.length - this.cancelledInReach().length;
+    const unseen = Math.max(0, highWatermark - this.endOffset - cancelledUnseen);
     return available + acquired + archiving + this.delayed.count + unseen;
   }
 
   statusOf(offset: number, highWatermark: number): JobStatus {
     if (offset >= this.endOffset) {
+      if (this.isCancelled(offset)) return { state: 'done', deliveryCount: 0 };
       return { state: offset < highWatermark ? 'waiting' : 'unknown', deliveryCount: 0 };
     }
     const range = this.window.find(offset);
@@ -93,13 +121,15 @@ export class UnfinishedJobs {
   }
 
   firstOffsets(limit: number, highWatermark: number): number[] {
-    const lastOffset = Math.min(highWatermark, this.endOffset + limit) - 1;
+    const lastOffset = Math.min(highWatermark, this.endOffset + limit + this.cancelled.length) - 1;
     const unseen = { firstOffset: this.endOffset, lastOffset };
     const delayed: number[] = [];
     for (const { offset } of this.delayed.between(0, Infinity)) {
       if (delayed.push(offset) >= limit) break;
     }
-    const others = [...this.window.ranges.slice(0, limit), unseen].flatMap(offsetsOf);
+    const others = [...this.window.ranges.slice(0, limit), unseen]
+      .flatMap(offsetsOf)
+      .filter((offset) => offset < this.endOffset || !this.isCancelled(offset));
     return [...delayed, ...others].sort((a, b) => a - b).slice(0, limit);
   }
 
@@ -116,6 +146,7 @@ export class UnfinishedJobs {
       pages,
       events,
       deadLetters,
+      claimants: this.claimants.unstored,
     };
   }
 }

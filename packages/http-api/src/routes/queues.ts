@@ -92,6 +92,26 @@ export const QUEUE_ROUTES = {
     input: z.strictObject({ ...held, reason: text.optional() }),
     output: nothing,
   },
+  postponeJob: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/postpone',
+    summary:
+      'The job cannot run yet. It comes again after the delay, and the attempt does not count',
+    input: z.strictObject({ ...held, delayMs: offset.max(DELAY_MAX_MS) }),
+    output: nothing,
+  },
+  cancelJob: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/cancel',
+    summary: 'A waiting or delayed job never runs. The worker of a running one is told to stop',
+    input: z.strictObject({ queue: name, topic: name, partition: index, offset }),
+    output: z.object({
+      outcome: z
+        .enum(['cancelled', 'running', 'finished'])
+        .describe('`running`: it is not retried, but can still be accepted. `finished`: too late.'),
+      hasStartedQueue: boolean.describe('The queue had never read the partition. Check its name.'),
+    }),
+  },
   listQueues: {
     method: 'GET',
     path: '/v1/queues',

@@ -141,7 +141,7 @@ export class JobTakes {
   ): Promise<void> {
     const { access, image, topics, sharesOfLeaders } = this.#deps;
     access.check(caller, 'takeJobs', 'group', group);
-    const action = topics.refusal(caller, 'takeJobs', at) ?? checkedAction(given);
+    const action = topics.refusal(caller, 'takeJobs', at) ?? checkedAction(given, image());
     const refusal = await new Promise<Refusal | undefined>((done) => {
       if ('code' in action) return done(action);
       const acknowledgements = [

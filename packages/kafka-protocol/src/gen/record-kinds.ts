@@ -76,6 +76,8 @@ import { type GroupRebalanceKey, GroupRebalanceKeyCodec } from './group-rebalanc
 import { type GroupRebalanceValue, GroupRebalanceValueCodec } from './group-rebalance-value.ts';
 import { type ShareWriterKey, ShareWriterKeyCodec } from './share-writer-key.ts';
 import { type ShareWriterValue, ShareWriterValueCodec } from './share-writer-value.ts';
+import { type ShareClaimantsKey, ShareClaimantsKeyCodec } from './share-claimants-key.ts';
+import { type ShareClaimantsValue, ShareClaimantsValueCodec } from './share-claimants-value.ts';
 import { type ShareDelayPageKey, ShareDelayPageKeyCodec } from './share-delay-page-key.ts';
 import { type ShareDelayPageValue, ShareDelayPageValueCodec } from './share-delay-page-value.ts';
 import { type ShareJobNoteKey, ShareJobNoteKeyCodec } from './share-job-note-key.ts';
@@ -223,6 +225,12 @@ export const shareWriterRecord: RecordKind<ShareWriterKey, ShareWriterValue> = {
   type: 10010,
   key: ShareWriterKeyCodec,
   value: ShareWriterValueCodec,
+};
+
+export const shareClaimantsRecord: RecordKind<ShareClaimantsKey, ShareClaimantsValue> = {
+  type: 10013,
+  key: ShareClaimantsKeyCodec,
+  value: ShareClaimantsValueCodec,
 };
 
 export const shareDelayPageRecord: RecordKind<ShareDelayPageKey, ShareDelayPageValue> = {

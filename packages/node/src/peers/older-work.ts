@@ -3,13 +3,13 @@
  * below 7. The broker connects to the leader's public gRPC service, as an anonymous client.
  */
 import type {
-  LeaderWorkRequest,
-  LeaderWorkResponse,
+  ReceivedWorkRequest,
+  ReceivedWorkResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import type { BrokerCalls, BrokerStream } from './broker-calls.ts';
 
 export const olderWork =
-  (calls: BrokerCalls): BrokerStream<unknown, LeaderWorkRequest, LeaderWorkResponse> =>
+  (calls: BrokerCalls): BrokerStream<unknown, ReceivedWorkRequest, ReceivedWorkResponse> =>
   (broker, _, events) =>
     calls.open(broker, QueuesService.workAtLeader, events);

@@ -4,9 +4,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
+import type { CancelledJob } from '@relevo/client-core/work/leader-messages';
 import { SILENCE_MS } from '@relevo/groups/member-stream';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
-import type { QueueCall, WorkerDeps } from './queue-stream.ts';
+import type { WorkerDeps } from './queue-stream.ts';
 
 /**
  * The most disconnected workers that get a timer to release their jobs. The jobs of further workers
@@ -14,7 +15,11 @@ import type { QueueCall, WorkerDeps } from './queue-stream.ts';
  */
 const AWAY_MAX = 20_000;
 
-type Call = Pick<QueueCall<never>, 'fail'>;
+/** The stream of a worker that holds locks. */
+interface Call {
+  fail(error: ApiError): void;
+  cancelled(job: CancelledJob): void;
+}
 
 export class Holders {
   readonly graceMs: number;
@@ -25,6 +30,9 @@ export class Holders {
   constructor(graceMs: number, deps: WorkerDeps) {
     this.graceMs = graceMs;
     this.#deps = deps;
+    deps.shares.watchCancellations((holder, job) =>
+      this.#connected.get(keyOf(holder))?.cancelled(job),
+    );
   }
 
   /**

@@ -3,22 +3,27 @@
  * broker leads.
  */
 import { ApiError } from '@relevo/base/errors';
+import { ZERO_UUID } from '@relevo/base/ids';
 import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
+import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type {
+  CancelledJob,
+  ClaimAnswer,
   JobAction,
   JobOutcome,
-  LeaderWorkRequest,
   LeaderWorkResponse,
   LockedJobs,
-  OpenLeaderWork,
+  PartitionClaim,
   RangeAcknowledgement,
+  ReceivedWorkRequest,
 } from '@relevo/client-core/work/leader-messages';
 import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { Refusal } from '@relevo/replicas/partition-io';
 import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '@relevo/services/core/request-limits';
+import { hasJobsLevel } from '../shares/jobs-level.ts';
+import type { ClaimOutcome } from '../shares/share-io.ts';
 import type { Holders } from './holders.ts';
 import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
@@ -29,12 +34,15 @@ import type { FeedOwner } from './topic-feed.ts';
 const CLOCK_RATE_MIN = 0.99;
 /** The largest clock reading that a worker may send. It is echoed in responses, so it must stay a safe integer. */
 const CLOCK_MAX_MS = 2 ** 50;
+/** The most jobs that one message can claim. A worker claims running, prefetched and just finished jobs. */
+const CLAIMED_JOBS_MAX = 5 * WORKER_JOBS_MAX;
 
-export class LeaderStream implements QueueStream<LeaderWorkRequest> {
+export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   readonly #call: QueueCall<LeaderWorkResponse>;
   readonly #holders: Holders;
   readonly #deps: WorkerDeps;
   #holder: ShareMember | undefined;
+  #topics: readonly string[] = [];
   #feeds: readonly TopicFeed[] = [];
   #state: 'working' | 'stopping' | 'ended' = 'working';
   /** When the worker's last request arrived, by this broker's clock. */
@@ -57,9 +65,16 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#deps = deps;
   }
 
-  onMessage({ open, clockMs, credits, acknowledgements, stop, leave }: LeaderWorkRequest): void {
+  onMessage(request: ReceivedWorkRequest): void {
+    const { open, clockMs, credits, acknowledgements, claims = [], stop, leave } = request;
     if (this.#state === 'ended') return;
     checkCount('acknowledgements', acknowledgements.length, ENTRIES_PER_TURN);
+    checkCount('claims', claims.length, ENTRIES_PER_TURN);
+    checkCount(
+      'claimed jobs',
+      claims.reduce((sum, { jobs }) => sum + jobs.length, 0),
+      CLAIMED_JOBS_MAX,
+    );
     checkCount('credits', credits.length, WORKER_TOPICS_MAX);
     if (Math.abs(clockMs) > CLOCK_MAX_MS) {
       throw new ApiError('INVALID_REQUEST', `clock_ms is ${clockMs}: it must count milliseconds`);
@@ -69,6 +84,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#heardMs = this.#deps.clock.monotonicMs();
     const holder = this.#holderOf(open);
     for (const acknowledgement of acknowledgements) this.#acknowledge(holder, acknowledgement);
+    for (const claim of claims) this.#claim(holder, claim);
     if (stop || leave) {
       this.#state = leave ? 'ended' : 'stopping';
       this.#reviewFeeds();
@@ -121,14 +137,18 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#state = 'ended';
     this.#reviewFeeds();
     if (this.#holder === undefined) return;
-    this.#holders.disconnect(
-      this.#holder,
-      this.#call,
-      this.#deps.clock.monotonicMs() - this.#heardMs,
-    );
+    this.#holders.disconnect(this.#holder, this, this.#deps.clock.monotonicMs() - this.#heardMs);
   }
 
-  #holderOf(open: OpenLeaderWork | undefined): ShareMember {
+  fail(error: ApiError): void {
+    this.#call.fail(error);
+  }
+
+  cancelled(job: CancelledJob): void {
+    if (!this.#isBlocked) this.#next().cancelled.push(job);
+  }
+
+  #holderOf(open: ReceivedWorkRequest['open']): ShareMember {
     if (open === undefined && this.#holder !== undefined) return this.#holder;
     if (open === undefined || this.#holder !== undefined) {
       throw new ApiError('INVALID_REQUEST', 'send `open` in the first message, and only there');
@@ -143,15 +163,16 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     if (open.holder === '' || open.holder.length > NAME_MAX) {
       throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
     }
-    const holder = { group: open.group, member: open.holder };
-    this.#holders.connect(holder, this.#call, open.resumes);
+    const holder = { group: open.group, member: open.holder, canClaim: open.canClaim };
+    this.#holders.connect(holder, this, open.resumes);
+    this.#topics = open.topics;
     this.#holder = holder;
     const owner = this.#feedOwner(holder, open);
     this.#feeds = open.topics.map((name, index) => new TopicFeed(name, index, owner, this.#deps));
     return holder;
   }
 
-  #feedOwner(holder: ShareMember, open: OpenLeaderWork): FeedOwner {
+  #feedOwner(holder: ShareMember, open: NonNullable<ReceivedWorkRequest['open']>): FeedOwner {
     return {
       caller: this.#call.caller,
       holder,
@@ -176,6 +197,24 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     };
   }
 
+  /** Passes a claim on. It can name only the topics of this stream, whose rights are checked with each message. */
+  #claim(holder: ShareMember, { id, topic, partition, leaderEpoch, jobs }: PartitionClaim): void {
+    const topicId = this.#deps.image().topicsByName.get(this.#topics[topic] ?? '')?.id ?? ZERO_UUID;
+    this.#unanswered += 1 + jobs.length;
+    const done = (outcome: ClaimOutcome): void => {
+      this.#unanswered -= 1 + jobs.length;
+      const [refusal, reasons] = 'code' in outcome ? [outcome] : [undefined, outcome];
+      const refused = jobs.flatMap((job, index) => {
+        const message = reasons?.get(job);
+        return message === undefined
+          ? []
+          : outcomeOf(index, { code: 'INVALID_RECORD_STATE', message });
+      });
+      this.#next().claims.push({ ...outcomeOf(id, refusal), refused });
+    };
+    this.#deps.shares.claim({ ...holder, at: { topicId, partition, leaderEpoch }, jobs }, done);
+  }
+
   #acknowledge(holder: ShareMember, range: RangeAcknowledgement): void {
     const { id, topicId, partition, firstOffset, lastOffset } = range;
     this.#unanswered++;
@@ -187,7 +226,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     // that id it may hold jobs of topics that this stream has not subscribed to.
     const action =
       this.#deps.topics.refusal(this.#call.caller, 'takeJobs', range) ??
-      checkedAction(range.action);
+      checkedAction(range.action, this.#deps.image());
     if ('code' in action) done(action);
     else {
       const acknowledgements = [{ ...shareAction(action), firstOffset, lastOffset }];
@@ -215,7 +254,15 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   /** Returns the next message to the worker, for adding to it. It is sent at the end of this event-loop turn. */
   #next(): Outbox {
     if (this.#outbox === undefined) {
-      this.#outbox = { jobs: [], bytes: 0, drained: new Set(), outcomes: [], warning: '' };
+      this.#outbox = {
+        jobs: [],
+        bytes: 0,
+        drained: new Set(),
+        outcomes: [],
+        claims: [],
+        cancelled: [],
+        warning: '',
+      };
       this.#deps.timers.soon(() => this.#flush());
     }
     return this.#outbox;
@@ -242,6 +289,9 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       outcomes: outbox.outcomes,
       stopped: this.#state === 'stopping' && this.#feeds.every(({ isIdle }) => isIdle),
       warning: outbox.warning,
+      takesClaims: hasJobsLevel(this.#deps.image()),
+      claims: outbox.claims,
+      cancelled: outbox.cancelled,
     });
     if (!hasRoom) this.#isBlocked = true;
     this.#reviewPause();
@@ -266,6 +316,8 @@ interface Outbox {
   bytes: number;
   readonly drained: Set<number>;
   readonly outcomes: JobOutcome[];
+  readonly claims: ClaimAnswer[];
+  readonly cancelled: CancelledJob[];
   warning: string;
 }
 
@@ -289,6 +341,8 @@ export function shareAction(action: JobAction): AcknowledgeAction {
       return { type: 'release', ...action.value };
     case 'reject':
       return { type: 'reject', ...action.value };
+    case 'postpone':
+      return { type: 'postpone', ...action.value };
     case 'giveBack':
       return { type: 'giveBack' };
   }

@@ -4,13 +4,13 @@
  * ApiErrors.
  */
 import { ApiError } from '@relevo/base/errors';
-import { partitionName } from '@relevo/base/ids';
+import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { Logger } from '@relevo/base/ports';
 import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
+import type { FailedJob } from '@relevo/coordination/shares/share-calls';
 import { ResetPlanner, checkPlans } from '@relevo/groups/reset-planner';
 import type {
   Named,
@@ -18,9 +18,7 @@ import type {
   ResetPartition,
   ResetPlannerDeps,
 } from '@relevo/groups/reset-planner';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
 import { checkShareLevel } from '@relevo/node/coordinators/share-level';
-import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob, SharePartitionDescription } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { Access } from '@relevo/services/core/access';
@@ -28,7 +26,8 @@ import type { Caller } from '@relevo/services/core/caller';
 import { checkCount, distinct } from '@relevo/services/core/request-limits';
 import type { PresentSettings, WholeValues } from '@relevo/services/core/setting-changes';
 import { ignoreApiError } from '../shares/share-admin.ts';
-import type { ShareIo, ShareStart } from '../shares/share-io.ts';
+import { hasJobsLevel, jobsLevelRefusal } from '../shares/jobs-level.ts';
+import type { ShareStart } from '../shares/share-io.ts';
 import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
   authorizeDeadLetters,
@@ -37,7 +36,10 @@ import {
   deadLetterTopicIn,
   whyUnreadable,
 } from './queue-checks.ts';
+import { QueueMember } from './queue-member.ts';
 import type { QueueSettings } from './queue-settings.ts';
+import { admitWorker } from './queue-stream.ts';
+import type { WorkerDeps } from './queue-stream.ts';
 
 const ORDERING = 'share.ordering';
 const PEEK_MAX = 1_000;
@@ -48,13 +50,12 @@ const UNKNOWN_TOPIC: Refusal = {
   message: 'the topic does not exist',
 };
 
-export interface QueueAdminDeps extends ResetPlannerDeps {
-  readonly access: Access;
-  readonly logger: Logger;
-  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
-  readonly groups: Pick<GroupHost, 'call'>;
-  readonly shares: ShareIo;
-  readonly queueSettings: QueueSettings;
+export type QueueAdminDeps = ResetPlannerDeps & WorkerDeps;
+
+/** See `CancelJobResponse` in `queue_admin.proto`. */
+export interface Cancellation {
+  readonly outcome: 'cancelled' | 'running' | 'finished';
+  readonly hasStartedQueue: boolean;
 }
 
 export interface QueuePartition extends SharePartitionDescription {
@@ -214,9 +215,7 @@ export class QueueAdmin {
     request: InQueue & { readonly limit: number },
   ): Promise<readonly PeekedJob[]> {
     const { group, limit } = request;
-    if (limit < 1 || limit > PEEK_MAX) {
-      throw new ApiError('INVALID_REQUEST', `the limit must be 1 to ${PEEK_MAX}, not ${limit}`);
-    }
+    checkLimit(limit);
     return this.#deps.shares.peek(group, await this.#peekAt(caller, request), limit);
   }
 
@@ -225,6 +224,77 @@ export class QueueAdmin {
     if (offset < 0) throw new ApiError('INVALID_REQUEST', `offset ${offset} is below 0`);
     const at = await this.#peekAt(caller, request);
     return { ...(await this.#deps.shares.status(group, at, offset)), offset };
+  }
+
+  async cancel(
+    caller: Caller,
+    request: InQueue & { readonly offset: number },
+  ): Promise<Cancellation> {
+    const { shares, random } = this.#deps;
+    const { group, topic, offset } = request;
+    const at = await this.#peekAt(caller, request, 'cancelJobs');
+    await this.#checkJobsLevel('cancelling a job');
+    const hasStartedQueue =
+      (await shares.status(group, at, offset)).state === 'unknown' &&
+      !(await shares.describe(group)).some(
+        (one) => one.topicId === at.topicId && one.partition === at.partition,
+      );
+    if (hasStartedQueue) {
+      // The cancellation needs a start offset in the partition. Join like a first worker, which
+      // creates the queue and its defaults: Kafka's default would skip all jobs that are waiting.
+      const wanted = {
+        group,
+        topics: [topic],
+        prioritized: false,
+        settings: new Map(),
+        clientId: 'cancel',
+      };
+      const admit = (): void => admitWorker(this.#deps, caller, wanted);
+      const member = new QueueMember(
+        { caller, admit },
+        wanted,
+        uuidFromBytes(random.bytes(16)),
+        this.#deps,
+      );
+      try {
+        await member.join();
+      } finally {
+        await member.leave();
+      }
+    }
+    const { state, isCancelled = false } = await shares.cancel(group, at, offset);
+    return {
+      outcome: state === 'held' ? 'running' : isCancelled ? 'cancelled' : 'finished',
+      hasStartedQueue,
+    };
+  }
+
+  /** Lists the jobs that have failed for good in the topics that the caller may read, newest first. */
+  async failed(
+    caller: Caller,
+    {
+      group,
+      skip,
+      limit,
+    }: { readonly group: string; readonly skip: number; readonly limit: number },
+  ): Promise<{ jobs: (FailedJob & { topic: string })[]; total: number }> {
+    this.#access.check(caller, 'peekJobs', 'group', group);
+    checkLimit(limit);
+    await this.#checkJobsLevel('listing failed jobs');
+    const all = await this.#offsets(group);
+    // Describing the group throws if there is none, so that a mistyped name does not look like a healthy queue.
+    if (all.length === 0) await this.#deps.groups.call('describeShareGroup', { group });
+    const readable = all.filter(({ topic }) =>
+      this.#access.allows(caller, 'peekJobs', 'topic', topic),
+    );
+    const names = new Map(readable.map(({ topicId, topic }) => [topicId, topic]));
+    const { jobs, total } = await this.#deps.shares.failed({
+      group,
+      topicIds: [...names.keys()],
+      skip,
+      limit,
+    });
+    return { jobs: jobs.map((job) => ({ ...job, topic: names.get(job.topicId) ?? '' })), total };
   }
 
   /**
@@ -367,10 +437,21 @@ export class QueueAdmin {
     return known === undefined || known.internal ? { topic } : { topic, topicId: known.id };
   }
 
-  async #peekAt(caller: Caller, { group, topic, partition }: InQueue): Promise<PartitionAddress> {
+  async #checkJobsLevel(action: string): Promise<void> {
     const { image, freshness } = this.#deps;
-    this.#access.check(caller, 'peekJobs', 'group', group);
-    this.#access.check(caller, 'peekJobs', 'topic', topic);
+    if (!hasJobsLevel(image())) await freshness.untilCurrent();
+    const refusal = jobsLevelRefusal(image(), action);
+    if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+  }
+
+  async #peekAt(
+    caller: Caller,
+    { group, topic, partition }: InQueue,
+    operation: 'peekJobs' | 'cancelJobs' = 'peekJobs',
+  ): Promise<PartitionAddress> {
+    const { image, freshness } = this.#deps;
+    this.#access.check(caller, operation, 'group', group);
+    this.#access.check(caller, operation, 'topic', topic);
     // The partition may just have been created through another broker.
     if (image().topicsByName.get(topic)?.partitions[partition] === undefined)
       await freshness.untilCurrent();
@@ -427,6 +508,11 @@ export class QueueAdmin {
       });
     }
   }
+}
+
+function checkLimit(limit: number): void {
+  if (limit >= 1 && limit <= PEEK_MAX) return;
+  throw new ApiError('INVALID_REQUEST', `the limit must be 1 to ${PEEK_MAX}, not ${limit}`);
 }
 
 const whyNoOffset = (offset: number): Refusal | undefined =>

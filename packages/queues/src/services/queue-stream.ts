@@ -20,6 +20,7 @@ import type { Access } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { Topics } from '@relevo/services/core/topics';
+import { jobsLevelRefusal } from '../shares/jobs-level.ts';
 import type { ShareIo } from '../shares/share-io.ts';
 import type { QueueSettings } from './queue-settings.ts';
 
@@ -90,7 +91,7 @@ export function admitWorker(
  * Validates a worker's action on a job. Returns it with its error text cut to the limit, or a
  * refusal if it is invalid.
  */
-export function checkedAction(action: GivenAction): JobAction | Refusal {
+export function checkedAction(action: GivenAction, image: ClusterImage): JobAction | Refusal {
   switch (action.case) {
     case 'accept':
       return tooLarge('result', action.value.result) ?? action;
@@ -98,19 +99,17 @@ export function checkedAction(action: GivenAction): JobAction | Refusal {
       return tooLarge('progress', action.value.progress) ?? action;
     case 'release': {
       const { delayMs, error } = action.value;
-      if ((delayMs ?? 0) <= DELAY_MAX_MS)
-        return { case: 'release', value: { delayMs, error: cut(error) } };
-      return invalid(
-        `a delay of ${delayMs} ms is too long: at most ${DELAY_MAX_MS} ms (30 days) are allowed`,
-      );
+      return tooLong(delayMs) ?? { case: 'release', value: { delayMs, error: cut(error) } };
     }
+    case 'postpone':
+      return jobsLevelRefusal(image, 'postponing a job') ?? tooLong(action.value.delayMs) ?? action;
     case 'reject':
       return { case: 'reject', value: { reason: cut(action.value.reason) } };
     case 'giveBack':
       return action;
     case undefined:
       return invalid(
-        'the acknowledgement has no action: set accept, release, reject, renew or give_back',
+        'the acknowledgement has no action: set accept, release, reject, renew, postpone or give_back',
       );
   }
 }
@@ -122,6 +121,13 @@ export const outcomeOf = (id: number, refusal: Refusal | undefined): JobOutcome 
 });
 
 const invalid = (message: string): Refusal => ({ code: 'INVALID_REQUEST', message });
+
+const tooLong = (delayMs = 0): Refusal | undefined =>
+  delayMs <= DELAY_MAX_MS
+    ? undefined
+    : invalid(
+        `a delay of ${delayMs} ms is too long: at most ${DELAY_MAX_MS} ms (30 days) are allowed`,
+      );
 
 const tooLarge = (what: string, bytes: Uint8Array | undefined): Refusal | undefined =>
   bytes === undefined || bytes.length <= JOB_RESULT_BYTES_MAX

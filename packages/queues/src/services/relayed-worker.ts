@@ -14,7 +14,7 @@ import type {
   JobOutcome,
   JobRecord,
   LeaderWorkRequest,
-  LeaderWorkResponse,
+  ReceivedWorkResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { WorkSession } from '@relevo/client-core/work/work-session';
 import type {
@@ -61,7 +61,7 @@ export interface WorkResponse {
   readonly jobs: readonly QueueJob[];
   /** One outcome for each acknowledgement, in any order. */
   readonly outcomes: readonly JobOutcome[];
-  /** Jobs whose locks were lost. */
+  /** Jobs whose locks were lost, and jobs that were cancelled. */
   readonly lost: readonly JobOutcome[];
   readonly warnings: readonly string[];
 }
@@ -84,7 +84,7 @@ export type Work = (
 ) => StreamEvents<WorkRequest>;
 
 interface RelayDeps extends WorkerDeps {
-  readonly openAt: BrokerStream<Caller, LeaderWorkRequest, LeaderWorkResponse>;
+  readonly openAt: BrokerStream<Caller, LeaderWorkRequest, ReceivedWorkResponse>;
 }
 
 export function relayWork(
@@ -236,7 +236,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
       this.#outcomes.push(outcomeOf(id, failure));
       this.#flushSoon();
     };
-    const action = checkedAction(given);
+    const action = checkedAction(given, this.#deps.image());
     const job = this.#jobs.get(id);
     if ('code' in action) done(action);
     else if (job === undefined) {
@@ -297,7 +297,9 @@ class RelayedWorker implements QueueStream<WorkRequest> {
       this.#credit--;
       this.#jobs.set(id, job);
       job.onLost = (failure) => {
-        this.#jobs.delete(id);
+        if (job.ended !== undefined) this.#jobs.delete(id);
+        // The worker is told of a cancelled job once, and not again when the job's lock expires.
+        if (job.ended !== undefined && job.isCancelled) return;
         this.#lost.push(outcomeOf(id, failure));
         this.#flushSoon();
       };

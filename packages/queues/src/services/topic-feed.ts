@@ -184,14 +184,13 @@ export class TopicFeed {
     const { shares, codecs } = this.#deps;
     const owner = this.#owner;
     const lockEndMs = owner.workerClockMs() + lockDurationMs;
-    const topic = this.#topic;
     let room = JOBS_BYTES_AIM;
     for (const acquired of partitions) {
       if (acquired.kind === 'refused') {
         this.#leaveOut(acquired);
         continue;
       }
-      const { at } = acquired;
+      const { at, leaderEpoch = -1 } = acquired;
       const limits = {
         bytesMax: owner.isOpen() ? room : 0,
         receiveBytesMax: owner.receiveBytesMax,
@@ -208,7 +207,6 @@ export class TopicFeed {
       for (const { records } of runs) this.#credit -= records.length;
       this.#isDrained = false;
       this.#pauses = 0;
-      const leaderEpoch = topic?.partitions[at.partition]?.leaderEpoch ?? -1;
       const common = { topic: this.#index, topicId: at.topicId, leaderEpoch, lockEndMs };
       owner.onJobs(
         runs.map((run) => ({ ...common, ...run })),

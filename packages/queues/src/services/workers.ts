@@ -6,8 +6,8 @@ import { ApiError } from '@relevo/base/errors';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type {
-  LeaderWorkRequest,
   LeaderWorkResponse,
+  ReceivedWorkRequest,
 } from '@relevo/client-core/work/leader-messages';
 import type { Component } from '@relevo/node/component';
 import { mapStream } from '@relevo/node/peers/mapped-stream';
@@ -47,7 +47,7 @@ export class Workers implements Component {
   workAtLeader(
     caller: Caller,
     stream: MessageStream<LeaderWorkResponse>,
-  ): StreamEvents<LeaderWorkRequest> {
+  ): StreamEvents<ReceivedWorkRequest> {
     return this.serve(caller, stream, (call) => new LeaderStream(call, this.#holders, this.#deps));
   }
 

@@ -107,7 +107,7 @@ export class Acquisition implements Waiter {
   }
 
   #lock(permitted = Infinity): Granted[] {
-    const { member } = this.request;
+    const { member, canClaim } = this.request;
     const isStrict = this.request.isStrict || permitted < Infinity;
     const { levels } = this.#sources;
     const granted: Granted[] = [];
@@ -117,7 +117,7 @@ export class Acquisition implements Waiter {
       level.sort((a, b) => a.share.turn - b.share.turn);
       const before = granted.length;
       for (const { at, share } of level) {
-        const grant = share.acquire({ member, maxRecords, isStrict });
+        const grant = share.acquire({ member, maxRecords, isStrict }, canClaim);
         if (grant === undefined) continue;
         // Partitions of equal priority take turns. Only the first one that has records moves to the
         // back of the line. The others keep their place, because their records may not fit into
@@ -160,7 +160,9 @@ export class Acquisition implements Waiter {
       const ranges = share.deliver(grant, isLate ? 0 : endOffset);
       permits?.settle(share, grant.ranges, ranges);
       this.#refuse(at, refusal);
-      return ranges.length === 0 ? [] : [{ kind: 'acquired', at, batches, plainBytes, ranges }];
+      return ranges.length === 0
+        ? []
+        : [{ kind: 'acquired', at, batches, plainBytes, ranges, leaderEpoch: share.leaderEpoch }];
     });
     this.#answer(acquired);
   }

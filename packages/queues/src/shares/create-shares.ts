@@ -68,6 +68,7 @@ export function createShares(
   const deps: ShareDeps = {
     ...common,
     rateLimits,
+    cancellationWatchers: new Set(),
     cache: new BatchCache(),
     reads: new ReadTurns(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
@@ -83,6 +84,10 @@ export function createShares(
     acquire: (request, done) => led.acquire(request, done),
     acknowledge: (request, done) => led.acknowledge(request, done),
     releaseAll: (member, partitions) => led.releaseAll(member, partitions),
+    claim: (request, done) => led.claim(request, done),
+    watchCancellations: (watcher) => void deps.cancellationWatchers.add(watcher),
+    cancel: (group, at, offset) => admin.cancel(group, at, offset),
+    failed: (query) => admin.failed(query),
     describe: (group) => admin.describe(group),
     status: (group, at, offset) => admin.status(group, at, offset),
     peek: (group, at, limit) => admin.peek(group, at, limit),

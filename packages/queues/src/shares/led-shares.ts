@@ -13,9 +13,11 @@ import type { HeldPartition, PartitionAddress, Refusal } from '@relevo/replicas/
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
 import { Acquisition } from './acquisition.ts';
 import type { Source, Sources } from './acquisition.ts';
+import { hasJobsLevel } from './jobs-level.ts';
 import { topicAt } from './partition-leaders.ts';
-import { NO_LEASE, REVIEW_EVERY_MS, RunningShare } from './running-share.ts';
+import { CLAIM_FIRST, LOADING, NO_LEASE, REVIEW_EVERY_MS, RunningShare } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
+import type { ClaimOutcome, ClaimRequest } from './share-io.ts';
 
 const SHARES_MAX = 20_000;
 const ACQUISITIONS_MAX = 100_000;
@@ -111,8 +113,36 @@ export class LedShares {
     if (ending?.finishes(request) === true) return ending.acknowledge(request, done);
     const led = this.#deps.partitions.led(at);
     if (led === undefined) return done(this.#notLeaderRefusal(at));
+    if (request.canClaim === true && hasJobsLevel(this.#deps.image())) return done(CLAIM_FIRST);
     const message = `${led.held.name}: the member holds no records here. Locks end when the leader changes or the group is reset; unfinished jobs are delivered again`;
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
+  }
+
+  claim(request: ClaimRequest, done: (outcome: ClaimOutcome) => void): void {
+    const { group, at } = request;
+    const answer = (outcome: ClaimOutcome): void => {
+      if (!('code' in outcome) || outcome === LOADING) return done(outcome);
+      const code = this.#vouchesFor(request) ? 'LEADER_NOT_AVAILABLE' : 'NOT_LEADER_OR_FOLLOWER';
+      done({ code, message: outcome.message });
+    };
+    const share = this.#holdOn(at, 'take jobs') ?? this.open(group, at);
+    if (share instanceof RunningShare) void share.claim(request, answer);
+    else answer(share);
+  }
+
+  /**
+   * Whether a worker may go on with jobs whose claim cannot be decided yet. In a key-ordered queue,
+   * this broker must know of no leader that has begun its wait for claims, not even itself.
+   */
+  #vouchesFor({ group, at }: ClaimRequest): boolean {
+    const { settingsOf, image, partitions } = this.#deps;
+    if (settingsOf(group).ordering !== 'key') return true;
+    const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch ?? Infinity;
+    return (
+      partitions.hasLease() &&
+      leaderEpoch <= at.leaderEpoch &&
+      this.find(group, at)?.jobs === undefined
+    );
   }
 
   releaseAll({ group, member }: ShareMember, partitions?: readonly PartitionAddress[]): void {

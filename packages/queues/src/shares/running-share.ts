@@ -10,23 +10,30 @@ import { concatBytes } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
+import type { ClaimedJob } from '@relevo/client-core/work/leader-messages';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import { refusalByState } from '@relevo/controller/topic-state';
 import { choose } from '@relevo/coordination/shares/job-choice';
 import type { Demand } from '@relevo/coordination/shares/job-choice';
-import type { OpenedState, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type {
+  JobEvent,
+  OpenedState,
+  SharePartitionId,
+} from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
 import type { Grant } from '@relevo/coordination/shares/share-partition';
-import type { AcquiredRange } from '@relevo/coordination/shares/share-types';
+import type { Acknowledgement, AcquiredRange } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { isFenced, retrying } from '@relevo/node/coordinators/retries';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
-import type { LedPartition, LogQuery, Refusal } from '@relevo/replicas/partition-io';
+import type { EpochOutcome, LedPartition, LogQuery, Refusal } from '@relevo/replicas/partition-io';
 import { jobsIn } from '../rate/permits.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { JobReader } from './job-reader.ts';
+import { hasJobsLevel } from './jobs-level.ts';
 import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
+import type { ClaimOutcome, ClaimRequest } from './share-io.ts';
 import { firstOffsetOf, readLimitOf, rulesOf } from './share-settings.ts';
 import { StateStore } from './state-store.ts';
 
@@ -116,6 +123,7 @@ export class RunningShare {
     );
     this.#core = core;
     this.#store = new StateStore(id, core.jobs, deps, {
+      writing: (events) => this.#logFailed(events),
       written: this.advance,
       failed: this.#failed,
     });
@@ -133,10 +141,16 @@ export class RunningShare {
   }
 
   /**
-   * Whether the share partition is loading or reading the log, and so may have records in a moment.
+   * Whether the share partition is loading, reading the log or waiting for claims, and so may have records in a moment.
    */
   get isPreparing(): boolean {
-    return this.#state === 'loading' || this.#reading === 'busy';
+    return (
+      this.#state === 'loading' || this.#reading === 'busy' || this.#core.jobs.claimants.areAwaited
+    );
+  }
+
+  get leaderEpoch(): number {
+    return this.#id.leaderEpoch;
   }
 
   /**
@@ -164,11 +178,12 @@ export class RunningShare {
    * Locks available records for a member. The caller must then read them with `recordsOf`, and hand
    * them over with `deliver`.
    */
-  acquire(demand: Omit<Demand, 'highWatermark'>): Grant | undefined {
+  acquire(demand: Omit<Demand, 'highWatermark'>, canClaim = false): Grant | undefined {
     const led = this.#led();
     if (led === undefined || !this.#isOpenToMembers) return undefined;
+    const claimEpoch = canClaim && hasJobsLevel(this.#deps.image()) ? led.leaderEpoch : undefined;
     const grant = this.#core.acquire(
-      { ...demand, highWatermark: led.highWatermark },
+      { ...demand, claimEpoch, highWatermark: led.highWatermark },
       nowOf(this.#deps),
     );
     // A newer leader may exist, and may have finished these jobs. If so, write to the share
@@ -230,9 +245,18 @@ export class RunningShare {
    * this broker still leads, because the share coordinator refuses a deposed leader's writes.
    */
   acknowledge(
-    { member, acknowledgements }: AcknowledgeRequest,
+    { member, canClaim = false, acknowledgements }: AcknowledgeRequest,
     done: (refusal: Refusal | undefined) => void,
   ): void {
+    const { jobs } = this.#core;
+    if (canClaim && jobs.claimants.awaits(member)) return done(CLAIM_FIRST);
+    // Workers over HTTP or Kafka's protocol, and older SDKs, can learn of a cancellation only by a refused renewal.
+    if (
+      !canClaim &&
+      acknowledgements.length === 1 &&
+      acknowledgements.every((each) => renewsCancelled(jobs, each))
+    )
+      return done(CANCELLED);
     // Lock renewals are persisted only in a key-ordered queue. The write fails on a deposed leader,
     // which must not extend a lock while the new leader hands out jobs with the same key.
     const needsWrite =
@@ -249,6 +273,67 @@ export class RunningShare {
     this.advance();
     if (refusal !== undefined) done({ ...refusal, message: `${this.#name}: ${refusal.message}` });
     else if (!needsWrite) done(undefined);
+  }
+
+  /** Lets a worker keep the jobs that it has from earlier leaders. See `ShareIo.claim`. */
+  async claim(
+    { member, at, jobs }: ClaimRequest,
+    done: (outcome: ClaimOutcome) => void,
+  ): Promise<void> {
+    this.usedByMember();
+    const { partitions, deliveryLease } = this.#deps;
+    // The answer restarts the worker's locks, so no newer leader may have opened the state. The
+    // delivery lease proves that, and so does a write that the share coordinator accepts.
+    const isInDoubt = jobs.length > 0 && !deliveryLease.isHeld(at);
+    if (at.leaderEpoch !== this.leaderEpoch) return done(CANNOT_DECIDE);
+    if (this.#state !== 'serving') return done(isInDoubt ? CANNOT_DECIDE : LOADING);
+    const epochs = [...new Set(jobs.map(({ leaderEpoch }) => leaderEpoch))];
+    const decide = (ends: readonly EpochOutcome[]): ClaimOutcome => {
+      if (this.#state !== 'serving' || !partitions.hasLease()) return CANNOT_DECIDE;
+      // After an unclean election, an offset beyond the end of the claim's epoch belongs to another record.
+      const endOffsets = new Map<number | undefined, number>();
+      for (const [index, end] of ends.entries()) {
+        if (end.kind === 'refused') return CANNOT_DECIDE;
+        endOffsets.set(epochs[index], end.endOffset);
+      }
+      const isInLog = (job: ClaimedJob): boolean =>
+        job.topicId === at.topicId && job.offset < (endOffsets.get(job.leaderEpoch) ?? 0);
+      const refused = this.#core.claim(member, jobs.filter(isInLog), nowOf(this.#deps));
+      for (const job of jobs)
+        if (!isInLog(job)) refused?.set(job, 'the job is no longer in the log');
+      return refused ?? CANNOT_DECIDE;
+    };
+    if (isInDoubt) this.#core.jobs.changed();
+    try {
+      const [ends, refusal] = await Promise.all([
+        partitions.epochEnds(epochs.map((epoch) => ({ ...at, epoch }))),
+        isInDoubt ? this.stored() : undefined,
+      ]);
+      done(refusal ?? decide(ends));
+      this.advance();
+    } catch (error) {
+      done(this.#failed(error));
+    }
+  }
+
+  /** Cancels the job at `offset`, or throws an ApiError. Returns false if it was already finished or cancelled. */
+  cancel(offset: number): boolean {
+    const led = this.#led();
+    if (led !== undefined && offset >= led.logEndOffset) {
+      const message = `${this.#name} has no job at offset ${offset}: its next offset is ${led.logEndOffset}`;
+      throw new ApiError('OFFSET_OUT_OF_RANGE', message);
+    }
+    // Until the workers have presented their jobs, a job that seems to wait may be running.
+    const isReady =
+      offset < (led?.highWatermark ?? 0) &&
+      !this.#core.jobs.claimants.areAwaited &&
+      !this.#store.isFull;
+    const refusal = this.#hold ?? (isReady ? undefined : CANNOT_DECIDE);
+    if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+    const isNew = this.#core.cancel(offset);
+    this.#store.whenStored(() => this.#tellCancelled([offset]));
+    this.advance();
+    return isNew;
   }
 
   releaseAll(member: string): void {
@@ -310,6 +395,8 @@ export class RunningShare {
     if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_LEASE);
     if (this.waiters.size > 0 && this.#hold !== undefined) this.#abortWaiters(this.#hold);
     this.#store.review();
+    this.#core.jobs.claimants.removeIdle(this.#deps.clock.monotonicMs());
+    this.#tellCancelled(this.#core.jobs.cancelledInReach());
     this.#readAhead();
     this.advance();
   }
@@ -362,6 +449,28 @@ export class RunningShare {
     this.#readAhead();
     this.#tick();
     return undefined;
+  }
+
+  #tellCancelled(offsets: readonly number[]): void {
+    const { group, topicId, partition } = this.#id;
+    for (const offset of offsets) {
+      const member = this.jobs?.window.find(offset)?.member;
+      if (member === undefined) continue;
+      for (const watcher of this.#deps.cancellationWatchers)
+        watcher({ group, member }, { topicId, partition, offset });
+    }
+  }
+
+  /** Logs the jobs that have failed for good. Their errors are left out, because they can contain a job's data. */
+  #logFailed(events: readonly JobEvent[]): void {
+    const failed = events.filter(({ type }) => type === 'failed');
+    if (failed.length === 0) return;
+    this.#deps.logger.warn('jobs have failed for good', {
+      group: this.#id.group,
+      partition: this.#name,
+      offsets: failed.map(({ offset }) => offset).join(' '),
+      do: '"relevo queue failed" lists their errors',
+    });
   }
 
   get #hold(): Refusal | undefined {
@@ -497,6 +606,34 @@ export const NO_LEASE: Refusal = {
   code: 'NOT_LEADER_OR_FOLLOWER',
   message: 'this broker has lost contact with the controllers: refresh the metadata and try again',
 };
+
+export const CLAIM_FIRST: Refusal = {
+  code: 'NOT_LEADER_OR_FOLLOWER',
+  message: 'the leader of the partition has changed, and the worker has not claimed its jobs yet',
+};
+
+export const LOADING: Refusal = {
+  code: 'COORDINATOR_LOAD_IN_PROGRESS',
+  message: 'the new leader is loading the state of the queue',
+};
+
+const CANNOT_DECIDE: Refusal = {
+  code: 'LEADER_NOT_AVAILABLE',
+  message: 'the leader of the partition is changing or catching up: try again shortly',
+};
+
+const CANCELLED: Refusal = {
+  code: 'INVALID_RECORD_STATE',
+  message: 'the job was cancelled: stop working on it, and release it',
+};
+
+const renewsCancelled = (
+  jobs: UnfinishedJobs,
+  { type, firstOffset, lastOffset }: Acknowledgement,
+): boolean =>
+  (type === 'renew' || type === 'progress') &&
+  firstOffset === lastOffset &&
+  jobs.isCancelled(firstOffset);
 
 const STORE_FULL: Refusal = {
   code: 'THROTTLED',

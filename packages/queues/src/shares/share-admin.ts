@@ -68,6 +68,17 @@ export class ShareAdmin {
     return job ?? UNKNOWN_JOB;
   }
 
+  async cancel(group: string, at: PartitionAddress, offset: number): Promise<JobStatus> {
+    checkOffset(offset);
+    await this.#call(group, 'admitCancellation', { group });
+    const [job] = await this.#jobs({ ...idOf(group, at), offset, cancels: true });
+    return job ?? UNKNOWN_JOB;
+  }
+
+  failed(query: ShareCalls['failed'][0]): Promise<ShareCalls['failed'][1]> {
+    return this.#call(query.group, 'failed', query);
+  }
+
   peek(group: string, at: PartitionAddress, limit: number): Promise<readonly PeekedJob[]> {
     return this.#jobs({ ...idOf(group, at), limit: Math.min(limit, PEEK_MAX) });
   }
@@ -108,12 +119,18 @@ export class ShareAdmin {
       const offsets = some.map(({ offset }) => offset);
       const histories = await this.#call(question.group, 'histories', { ...question, offsets });
       for (const [index, job] of some.entries()) {
-        const { state, deliveryCount, progress, result, error } = histories[index] ?? job;
+        const { state, deliveryCount, progress, result, error, isCancelled } =
+          histories[index] ?? job;
         found.push({
           ...job,
           progress,
           error,
-          ...(job.state === 'done' && { state, deliveryCount, result }),
+          ...(job.state === 'done' && {
+            state,
+            deliveryCount,
+            result,
+            isCancelled: job.isCancelled ?? isCancelled,
+          }),
         });
       }
     }
@@ -123,13 +140,16 @@ export class ShareAdmin {
   async #inspectHere(question: ShareQuery): Promise<LeaderView> {
     const share = this.#shares.open(question.group, question);
     if (!(share instanceof RunningShare)) throw new ApiError(share.code, share.message);
+    const cancelled = question.cancels === true ? question.offset : undefined;
+    if (cancelled !== undefined) share.usedByMember();
     throwIfRefused(await share.loaded);
+    const isCancelled = cancelled !== undefined && share.cancel(cancelled);
     const led = this.#deps.partitions.led(question);
     if (share.jobs === undefined || led === undefined) return { jobs: [] };
     const view = viewOf(share.jobs, question, led.highWatermark);
     // Wait until the state is replicated, so that nobody learns of a change that could be lost.
     throwIfRefused(await share.stored());
-    return view;
+    return isCancelled ? { jobs: view.jobs.map((job) => ({ ...job, isCancelled })) } : view;
   }
 
   /**

@@ -14,6 +14,7 @@ import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
 import type { ReadTurns } from './read-turns.ts';
+import type { CancellationWatcher } from './share-io.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
 export interface ShareDeps extends Pick<
@@ -35,6 +36,7 @@ export interface ShareDeps extends Pick<
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
   readonly rateLimits: RateLimits;
+  readonly cancellationWatchers: Set<CancellationWatcher>;
   readonly cache: BatchCache;
   readonly reads: ReadTurns;
   /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */

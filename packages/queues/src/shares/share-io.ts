@@ -3,7 +3,9 @@
  * use it, and nothing below it knows a protocol. It does not check membership: a member is any text
  * that names the holder of records.
  */
-import type { JobStatus } from '@relevo/coordination/shares/share-types';
+import type { CancelledJob, ClaimedJob } from '@relevo/client-core/work/leader-messages';
+import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import type { JobClaim, JobStatus } from '@relevo/coordination/shares/share-types';
 import type {
   AcknowledgeRequest,
   AcquireOutcome,
@@ -12,11 +14,22 @@ import type {
   ShareMember,
   SharePartitionDescription,
 } from '@relevo/node/peers/calls/queues';
-import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import type { LogQuery, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 
 export interface ShareStart extends PartitionAddress {
   readonly startOffset: number;
 }
+
+export interface ClaimRequest extends ShareMember {
+  /** The partition, with the epoch of its new leader. */
+  readonly at: LogQuery;
+  readonly jobs: readonly ClaimedJob[];
+}
+
+/** Why a leader cannot decide on a worker's claims now, or else the reason for each claim that it has refused. */
+export type ClaimOutcome = Refusal | ReadonlyMap<JobClaim, string>;
+
+export type CancellationWatcher = (holder: ShareMember, job: CancelledJob) => void;
 
 export interface ShareIo {
   /**
@@ -48,12 +61,24 @@ export interface ShareIo {
    */
   releaseAll(member: ShareMember, partitions?: readonly PartitionAddress[]): void;
 
+  /** Locks the jobs that a worker has from earlier leaders for it again. See `ClaimAnswer` in `queues.proto`. */
+  claim(request: ClaimRequest, done: (outcome: ClaimOutcome) => void): void;
+
+  /** Calls `watcher` for each cancelled job that a member holds here, repeatedly until the job's lock ends. */
+  watchCancellations(watcher: CancellationWatcher): void;
+
   // The calls below work on any broker, and reject with an ApiError.
 
   /** All partitions for which the group has state; none for an unknown group. */
   describe(group: string): Promise<readonly SharePartitionDescription[]>;
 
   status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
+
+  /** Cancels a job unless it is finished. Returns the job's status after that, once the change is replicated. */
+  cancel(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
+
+  /** Lists the jobs that have failed for good, newest first. */
+  failed(query: ShareCalls['failed'][0]): Promise<ShareCalls['failed'][1]>;
 
   /**
    * Lists up to `limit` (at most 1,000) offsets that the share group has not finished, lowest

@@ -21,6 +21,9 @@ export class ShareMetrics {
       abandoned: counter('abandoned'),
       rejected: counter('rejected'),
       exhausted: counter('exhausted'),
+      claimed: counter('claimed'),
+      postponed: counter('postponed'),
+      cancelled: counter('cancelled'),
       deleted: counter('deleted'),
     };
     this.#deadLetters = metrics.counter(

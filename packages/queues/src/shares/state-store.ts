@@ -6,6 +6,7 @@
 import type { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type {
+  JobEvent,
   OpenedState,
   SharePartitionId,
   StateWriter,
@@ -39,6 +40,8 @@ interface Caller {
 }
 
 export interface StoreEvents {
+  /** Called before a write, with what has happened to jobs since the last one. */
+  readonly writing: (events: readonly JobEvent[]) => void;
   readonly written: () => void;
   /** A write was refused for good. The state in memory must be discarded. */
   readonly failed: (error: unknown) => void;
@@ -169,6 +172,7 @@ export class StateStore {
     const change = this.#jobs.takeChange();
     if (change === undefined || !isOpen()) return;
     const { group } = this.#writer;
+    this.#events.writing(change.events);
     const sequence = ++this.#sequence;
     const { resultRetentionMs } = settingsOf(group);
     const request = { ...this.#writer, ...change, sequence, resultRetentionMs };
@@ -182,6 +186,8 @@ export class StateStore {
       coordinators.call(group, 'write', request, CALL_DEADLINE_MS),
     );
     this.#obstacle = undefined;
+    const { claimants } = this.#jobs;
+    if (claimants.unstored === change.claimants) claimants.unstored = undefined;
     shareMetrics.written(clock.monotonicMs() - this.#calledMs);
     this.#state = 'idle';
     this.flush();

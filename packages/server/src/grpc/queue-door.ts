@@ -59,6 +59,8 @@ const adminRoutes = ({
   route(methods.peekJobs, async (request, context) => ({
     jobs: (await queues.peek(grpcCaller(context), request)).map(statusMessage),
   })),
+  route(methods.cancelJob, (request, context) => queues.cancel(grpcCaller(context), request)),
+  route(methods.listFailedJobs, (request, context) => queues.failed(grpcCaller(context), request)),
   route(methods.getJob, async (request, context) =>
     statusMessage(await queues.job(grpcCaller(context), request)),
   ),
@@ -67,5 +69,15 @@ const adminRoutes = ({
 function statusMessage(job: JobStatus & { readonly offset: number }): QueueJobStatus {
   const { offset, state, deliveryCount: attempts, member: holder, progress, result, error } = job;
   const deliverAtMs = job.deliverAtMs === undefined ? undefined : Math.ceil(job.deliverAtMs);
-  return { offset, state, attempts, deliverAtMs, holder, progress, result, error };
+  return {
+    offset,
+    state,
+    attempts,
+    deliverAtMs,
+    holder,
+    progress,
+    result,
+    error,
+    isCancelled: job.isCancelled === true,
+  };
 }

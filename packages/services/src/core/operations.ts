@@ -85,6 +85,7 @@ export const OPERATIONS = {
 
   // Permissions for share groups (queues), whose records are called jobs.
   takeJobs: { group: 'read', topic: 'read' },
+  cancelJobs: { group: 'read', topic: 'read' },
   peekJobs: { group: 'describe', topic: 'read' },
 
   // Permissions for schedules. To see, change or remove another user's needs `deleteTopic`.

@@ -50,6 +50,9 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       acknowledge(job, call, { case: 'release', value: { error, delayMs } }),
     rejectJob: ({ reason, ...job }, call) =>
       acknowledge(job, call, { case: 'reject', value: { reason } }),
+    postponeJob: ({ delayMs, ...job }, call) =>
+      acknowledge(job, call, { case: 'postpone', value: { delayMs } }),
+    cancelJob: ({ queue: group, ...job }, { caller }) => queues.cancel(caller, { ...job, group }),
     listQueues: async (_, { caller }) => {
       const { groups, missingBrokers } = await groupService.list(caller);
       const listed = groups.filter(({ type }) => type === 'share');

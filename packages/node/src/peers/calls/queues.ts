@@ -1,7 +1,7 @@
 /** Calls to the partition leaders that hand out jobs, which are the records of share groups. */
 import type {
-  LeaderWorkRequest,
-  LeaderWorkResponse,
+  ReceivedWorkRequest,
+  ReceivedWorkResponse,
 } from '@relevo/client-core/work/leader-messages';
 import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type {
@@ -31,6 +31,8 @@ import { JOB_STATUS, SHARE_PARTITION } from './share-state.ts';
 export interface ShareMember {
   readonly group: string;
   readonly member: string;
+  /** Whether the member presents its jobs to a partition's next leader, and is told when one is cancelled. */
+  readonly canClaim?: boolean | undefined;
 }
 
 export interface AcquireRequest extends ShareMember {
@@ -75,6 +77,8 @@ export interface AcquiredRecords {
   readonly batches: Uint8Array;
   /** The size of `batches` without compression. Older brokers do not send it. */
   readonly plainBytes?: number;
+  /** The leader epoch of the locks. Older brokers do not send it. */
+  readonly leaderEpoch?: number;
   /**
    * The acquired offset ranges, in order; never empty. They cover only deliverable records in
    * `batches`, and exclude compacted offsets, transaction markers and aborted records.
@@ -104,6 +108,8 @@ export interface PeekedJob extends JobStatus {
 export interface ShareQuery extends SharePartitionId {
   readonly offset?: number;
   readonly limit?: number;
+  /** Whether to cancel the job at `offset` first. Set it only from `JOBS_LEVEL` on. */
+  readonly cancels?: boolean;
 }
 
 export interface LeaderView {
@@ -133,13 +139,19 @@ export interface SharePartitionDescription extends PartitionAddress {
 }
 
 const at = object(ADDRESS);
-const member = { group: string, member: string, caller: optional(CALLER) };
+const member = {
+  group: string,
+  member: string,
+  canClaim: optional(boolean),
+  caller: optional(CALLER),
+};
 const range = { firstOffset: number, lastOffset: number };
 const acquired = object({
   kind: oneOf('acquired'),
   at,
   batches: bytes,
   plainBytes: optional(number),
+  leaderEpoch: optional(number),
   ranges: array(object({ ...range, deliveryCount: number })),
 });
 
@@ -179,6 +191,7 @@ const acknowledgement = union(
   object({ type: oneOf('reject'), ...range, reason: optional(string) }),
   object({ type: oneOf('progress'), ...range, progress: bytes }),
   object({ type: oneOf('gap', 'renew', 'giveBack'), ...range }),
+  object({ type: oneOf('postpone'), ...range, delayMs: number }),
 );
 
 export const PROXY_ACKNOWLEDGE: Call<OfCaller<AcknowledgeRequest>, Refusal | undefined> = {
@@ -213,7 +226,12 @@ export const UNLOAD_SHARE: Call<SharePartitionId, null> = {
 
 export const INSPECT_SHARE: Call<ShareQuery, LeaderView> = {
   name: 'inspectShare',
-  request: object({ ...SHARE_PARTITION, offset: optional(number), limit: optional(number) }),
+  request: object({
+    ...SHARE_PARTITION,
+    offset: optional(number),
+    limit: optional(number),
+    cancels: optional(boolean),
+  }),
   response: object({
     figures: optional(object({ startOffset: number, lag: number, held: number, delayed: number })),
     jobs: array(object({ ...JOB_STATUS, offset: number })),
@@ -228,6 +246,7 @@ const open = object({
   metadataIndex: number,
   receiveBytesMax: number,
   prioritized: optional(boolean),
+  canClaim: optional(boolean),
 });
 const action = union(
   object({ case: oneOf('accept'), value: object({ result: optional(bytes) }) }),
@@ -239,7 +258,16 @@ const action = union(
   }),
   object({ case: oneOf('renew'), value: object({ progress: optional(bytes) }) }),
   object({ case: nothing }),
+  object({ case: oneOf('postpone'), value: object({ delayMs: number }) }),
 );
+const outcome = { id: number, error: number, message: string };
+const claim = object({
+  id: number,
+  topic: number,
+  partition: number,
+  leaderEpoch: number,
+  jobs: array(object({ topicId: string, offset: number, leaderEpoch: number, attempt: number })),
+});
 const lockedJobs = object({
   topic: number,
   topicId: string,
@@ -249,7 +277,7 @@ const lockedJobs = object({
   records: array(RECORD),
 });
 
-export const QUEUES_WORK: Stream<Caller, LeaderWorkRequest, LeaderWorkResponse> = {
+export const QUEUES_WORK: Stream<Caller, ReceivedWorkRequest, ReceivedWorkResponse> = {
   name: 'queues.work',
   head: CALLER,
   request: object({
@@ -259,6 +287,7 @@ export const QUEUES_WORK: Stream<Caller, LeaderWorkRequest, LeaderWorkResponse> 
     acknowledgements: array(object({ id: number, action, ...ADDRESS, ...range })),
     stop: boolean,
     leave: boolean,
+    claims: optional(array(claim)),
   }),
   response: object({
     clockMs: number,
@@ -267,8 +296,11 @@ export const QUEUES_WORK: Stream<Caller, LeaderWorkRequest, LeaderWorkResponse> 
     attemptsMax: number,
     jobs: array(lockedJobs),
     drained: array(number),
-    outcomes: array(object({ id: number, error: number, message: string })),
+    outcomes: array(object(outcome)),
     stopped: boolean,
     warning: string,
+    takesClaims: optional(boolean),
+    claims: optional(array(object({ ...outcome, refused: array(object(outcome)) }))),
+    cancelled: optional(array(object({ ...ADDRESS, offset: number }))),
   }),
 };

@@ -22,6 +22,7 @@ export const SHARE_PARTITION: Fields<SharePartitionId> = { group: string, ...ADD
 export const JOB_STATUS: Fields<JobStatus> = {
   state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
   deliveryCount: number,
+  isCancelled: optional(boolean),
   deliverAtMs: optional(number),
   member: optional(string),
   progress: optional(bytes),
@@ -40,6 +41,7 @@ const range = object({
 });
 const state = {
   window: object({ startOffset: number, endOffset: number, ranges: array(range) }),
+  claimants: optional(array(object({ memberId: string, sinceEpoch: number }))),
   deadLetters: optional(
     object({ ...ADDRESS, producerId: number, sequence: number, offsets: array(number) }),
   ),
@@ -47,6 +49,7 @@ const state = {
 const pages = array(object({ page: number, jobs: bytes }));
 const event = object({
   type: oneOf('accepted', 'done', 'error', 'failed', 'progress', 'rejected'),
+  cancellation: optional(oneOf('cancelled', 'cancelling')),
   offset: number,
   deliveryCount: number,
   data: optional(bytes),
@@ -56,7 +59,16 @@ const starts = array(object({ ...ADDRESS, startOffset: number }));
 export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, {
   open: [
     object({ ...opener, startOffset: optional(number) }),
-    object({ state: optional(object({ ...state, stateEpoch: number, pageCount: number })) }),
+    object({
+      state: optional(
+        object({
+          ...state,
+          stateEpoch: number,
+          pageCount: number,
+          cancelled: optional(array(number)),
+        }),
+      ),
+    }),
   ],
   pages: [object({ ...writer, fromPage: number }), pages],
   write: [
@@ -74,6 +86,14 @@ export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, 
   histories: [
     object({ ...SHARE_PARTITION, offsets: array(number) }),
     array(object({ ...JOB_STATUS, firstError: optional(string), isRejected: boolean })),
+  ],
+  admitCancellation: [object({ group: string }), nothing],
+  failed: [
+    object({ group: string, topicIds: array(string), skip: number, limit: number }),
+    object({
+      jobs: array(object({ ...ADDRESS, offset: number, attempts: number, error: string })),
+      total: number,
+    }),
   ],
   describe: [object({ group: string }), starts],
   reset: [object({ group: string, starts }), nothing],

@@ -708,6 +708,8 @@ export interface QueueJobStatus {
   readonly result: Uint8Array | undefined;
   /** The error of the last failed attempt, or the reason of the rejection. */
   readonly error: string | undefined;
+  /** For `done`: the job has ended because it was cancelled. */
+  readonly isCancelled: boolean;
 }
 
 /** Creates a QueueJobStatus. Missing fields get proto3's default. */
@@ -720,6 +722,7 @@ export const queueJobStatus = (init: Partial<QueueJobStatus> = {}): QueueJobStat
   progress: init.progress,
   result: init.result,
   error: init.error,
+  isCancelled: init.isCancelled ?? false,
 });
 
 export const QueueJobStatusCodec: MessageCodec<QueueJobStatus> = messageCodec(
@@ -738,6 +741,7 @@ function sizeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): number {
   if (message.progress !== undefined) size += 1 + bytesSize(message.progress);
   if (message.result !== undefined) size += 1 + bytesSize(message.result);
   if (message.error !== undefined) size += 1 + encoder.stringSize(message.error);
+  if (message.isCancelled) size += 1 + 1;
   return size;
 }
 
@@ -774,6 +778,10 @@ function writeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): void {
     encoder.byte(66);
     encoder.string(message.error);
   }
+  if (message.isCancelled) {
+    encoder.byte(72);
+    encoder.bool(message.isCancelled);
+  }
 }
 
 function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
@@ -785,6 +793,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
   let progress: Uint8Array | undefined = undefined;
   let result: Uint8Array | undefined = undefined;
   let error: string | undefined = undefined;
+  let isCancelled: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -812,12 +821,294 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
       case 66:
         error = decoder.string();
         break;
+      case 72:
+        isCancelled = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { offset, state, attempts, deliverAtMs, holder, progress, result, error };
+  return { offset, state, attempts, deliverAtMs, holder, progress, result, error, isCancelled };
+}
+
+export interface CancelJobResponse {
+  /**
+   * cancelled: the job will not run. running: its worker is told to stop, and it is not retried. finished: too late.
+   */
+  readonly outcome: string;
+  /**
+   * This call has made the queue start to read the partition. If that is a surprise, check the queue's name.
+   */
+  readonly hasStartedQueue: boolean;
+}
+
+/** Creates a CancelJobResponse. Missing fields get proto3's default. */
+export const cancelJobResponse = (init: Partial<CancelJobResponse> = {}): CancelJobResponse => ({
+  outcome: init.outcome ?? '',
+  hasStartedQueue: init.hasStartedQueue ?? false,
+});
+
+export const CancelJobResponseCodec: MessageCodec<CancelJobResponse> = messageCodec(
+  sizeCancelJobResponse,
+  writeCancelJobResponse,
+  readCancelJobResponse,
+);
+
+function sizeCancelJobResponse(message: CancelJobResponse, encoder: Encoder): number {
+  let size = 0;
+  if (message.outcome !== '') size += 1 + encoder.stringSize(message.outcome);
+  if (message.hasStartedQueue) size += 1 + 1;
+  return size;
+}
+
+function writeCancelJobResponse(message: CancelJobResponse, encoder: Encoder): void {
+  if (message.outcome !== '') {
+    encoder.byte(10);
+    encoder.string(message.outcome);
+  }
+  if (message.hasStartedQueue) {
+    encoder.byte(16);
+    encoder.bool(message.hasStartedQueue);
+  }
+}
+
+function readCancelJobResponse(decoder: Decoder, end: number): CancelJobResponse {
+  let outcome: string = '';
+  let hasStartedQueue: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        outcome = decoder.string();
+        break;
+      case 16:
+        hasStartedQueue = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { outcome, hasStartedQueue };
+}
+
+export interface ListFailedJobsRequest {
+  readonly group: string;
+  /** 1 to 1,000. */
+  readonly limit: number;
+  /** Leaves out this many of the newest jobs. */
+  readonly skip: number;
+}
+
+/** Creates a ListFailedJobsRequest. Missing fields get proto3's default. */
+export const listFailedJobsRequest = (
+  init: Partial<ListFailedJobsRequest> = {},
+): ListFailedJobsRequest => ({
+  group: init.group ?? '',
+  limit: init.limit ?? 0,
+  skip: init.skip ?? 0,
+});
+
+export const ListFailedJobsRequestCodec: MessageCodec<ListFailedJobsRequest> = messageCodec(
+  sizeListFailedJobsRequest,
+  writeListFailedJobsRequest,
+  readListFailedJobsRequest,
+);
+
+function sizeListFailedJobsRequest(message: ListFailedJobsRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.group !== '') size += 1 + encoder.stringSize(message.group);
+  if (message.limit !== 0) size += 1 + uint32Size(message.limit);
+  if (message.skip !== 0) size += 1 + uint32Size(message.skip);
+  return size;
+}
+
+function writeListFailedJobsRequest(message: ListFailedJobsRequest, encoder: Encoder): void {
+  if (message.group !== '') {
+    encoder.byte(10);
+    encoder.string(message.group);
+  }
+  if (message.limit !== 0) {
+    encoder.byte(16);
+    encoder.uint32(message.limit);
+  }
+  if (message.skip !== 0) {
+    encoder.byte(24);
+    encoder.uint32(message.skip);
+  }
+}
+
+function readListFailedJobsRequest(decoder: Decoder, end: number): ListFailedJobsRequest {
+  let group: string = '';
+  let limit: number = 0;
+  let skip: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        group = decoder.string();
+        break;
+      case 16:
+        limit = decoder.uint32();
+        break;
+      case 24:
+        skip = decoder.uint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { group, limit, skip };
+}
+
+export interface ListFailedJobsResponse {
+  readonly jobs: readonly FailedQueueJob[];
+  /** All failed jobs that the queue remembers, in the topics that the caller may read. */
+  readonly total: number;
+}
+
+/** Creates a ListFailedJobsResponse. Missing fields get proto3's default. */
+export const listFailedJobsResponse = (
+  init: Partial<ListFailedJobsResponse> = {},
+): ListFailedJobsResponse => ({
+  jobs: init.jobs ?? [],
+  total: init.total ?? 0,
+});
+
+export const ListFailedJobsResponseCodec: MessageCodec<ListFailedJobsResponse> = messageCodec(
+  sizeListFailedJobsResponse,
+  writeListFailedJobsResponse,
+  readListFailedJobsResponse,
+);
+
+function sizeListFailedJobsResponse(message: ListFailedJobsResponse, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.jobs)
+    size += 1 + encoder.close(encoder.open(), sizeFailedQueueJob(item, encoder));
+  if (message.total !== 0) size += 1 + uint32Size(message.total);
+  return size;
+}
+
+function writeListFailedJobsResponse(message: ListFailedJobsResponse, encoder: Encoder): void {
+  for (const item of message.jobs) {
+    encoder.byte(10);
+    encoder.nested();
+    writeFailedQueueJob(item, encoder);
+  }
+  if (message.total !== 0) {
+    encoder.byte(16);
+    encoder.uint32(message.total);
+  }
+}
+
+function readListFailedJobsResponse(decoder: Decoder, end: number): ListFailedJobsResponse {
+  const jobs: FailedQueueJob[] = [];
+  let total: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        jobs.push(readFailedQueueJob(decoder, decoder.end()));
+        break;
+      case 16:
+        total = decoder.uint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { jobs, total };
+}
+
+export interface FailedQueueJob {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly attempts: number;
+  readonly error: string;
+}
+
+/** Creates a FailedQueueJob. Missing fields get proto3's default. */
+export const failedQueueJob = (init: Partial<FailedQueueJob> = {}): FailedQueueJob => ({
+  topic: init.topic ?? '',
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+  attempts: init.attempts ?? 0,
+  error: init.error ?? '',
+});
+
+export const FailedQueueJobCodec: MessageCodec<FailedQueueJob> = messageCodec(
+  sizeFailedQueueJob,
+  writeFailedQueueJob,
+  readFailedQueueJob,
+);
+
+function sizeFailedQueueJob(message: FailedQueueJob, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.attempts !== 0) size += 1 + uint32Size(message.attempts);
+  if (message.error !== '') size += 1 + encoder.stringSize(message.error);
+  return size;
+}
+
+function writeFailedQueueJob(message: FailedQueueJob, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.offset);
+  }
+  if (message.attempts !== 0) {
+    encoder.byte(32);
+    encoder.uint32(message.attempts);
+  }
+  if (message.error !== '') {
+    encoder.byte(42);
+    encoder.string(message.error);
+  }
+}
+
+function readFailedQueueJob(decoder: Decoder, end: number): FailedQueueJob {
+  let topic: string = '';
+  let partition: number = 0;
+  let offset: number = 0;
+  let attempts: number = 0;
+  let error: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        offset = decoder.int64();
+        break;
+      case 32:
+        attempts = decoder.uint32();
+        break;
+      case 42:
+        error = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, partition, offset, attempts, error };
 }
 
 export interface QueueAdminService {
@@ -837,6 +1128,14 @@ export interface QueueAdminService {
   readonly peekJobs: Method<PeekJobsRequest, PeekJobsResponse, 'unary'>;
   /** State, progress and result of one job. */
   readonly getJob: Method<GetJobRequest, QueueJobStatus, 'unary'>;
+  /**
+   * A waiting or delayed job never runs; the worker of a running one is told to stop. Needs metadata.version 20.
+   */
+  readonly cancelJob: Method<GetJobRequest, CancelJobResponse, 'unary'>;
+  /**
+   * The jobs that were rejected or ran out of attempts, newest first. Needs metadata.version 20.
+   */
+  readonly listFailedJobs: Method<ListFailedJobsRequest, ListFailedJobsResponse, 'unary'>;
 }
 export const QueueAdminService: QueueAdminService = {
   listQueues: {
@@ -887,5 +1186,19 @@ export const QueueAdminService: QueueAdminService = {
     audience: 'client',
     request: fromClients(GetJobRequestCodec),
     response: QueueJobStatusCodec,
+  },
+  cancelJob: {
+    path: '/relevo.client.v1.QueueAdmin/CancelJob',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(GetJobRequestCodec),
+    response: CancelJobResponseCodec,
+  },
+  listFailedJobs: {
+    path: '/relevo.client.v1.QueueAdmin/ListFailedJobs',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(ListFailedJobsRequestCodec),
+    response: ListFailedJobsResponseCodec,
   },
 };

@@ -206,6 +206,7 @@ export type JobAcknowledgementAction =
   | { readonly case: 'reject'; readonly value: RejectJob }
   | { readonly case: 'renew'; readonly value: RenewJob }
   | { readonly case: 'giveBack'; readonly value: GiveBackJob }
+  | { readonly case: 'postpone'; readonly value: PostponeJob }
   | { readonly case: undefined };
 
 /** Creates a JobAcknowledgement. Missing fields get proto3's default. */
@@ -238,6 +239,9 @@ function sizeJobAcknowledgement(message: JobAcknowledgement, encoder: Encoder): 
       break;
     case 'giveBack':
       size += 1 + encoder.close(encoder.open(), sizeGiveBackJob(message.action.value, encoder));
+      break;
+    case 'postpone':
+      size += 1 + encoder.close(encoder.open(), sizePostponeJob(message.action.value, encoder));
       break;
     case undefined:
       break;
@@ -276,6 +280,11 @@ function writeJobAcknowledgement(message: JobAcknowledgement, encoder: Encoder):
       encoder.nested();
       writeGiveBackJob(message.action.value, encoder);
       break;
+    case 'postpone':
+      encoder.byte(90);
+      encoder.nested();
+      writePostponeJob(message.action.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -304,6 +313,9 @@ function readJobAcknowledgement(decoder: Decoder, end: number): JobAcknowledgeme
         break;
       case 50:
         action = { case: 'giveBack', value: readGiveBackJob(decoder, decoder.end()) };
+        break;
+      case 90:
+        action = { case: 'postpone', value: readPostponeJob(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -539,11 +551,62 @@ function readGiveBackJob(decoder: Decoder, end: number): GiveBackJob {
   return {};
 }
 
+/**
+ * The job cannot run yet. It comes again after the delay, and the attempt does not count. Needs metadata.version 20.
+ */
+export interface PostponeJob {
+  /** Up to 30 days. */
+  readonly delayMs: number;
+}
+
+/** Creates a PostponeJob. Missing fields get proto3's default. */
+export const postponeJob = (init: Partial<PostponeJob> = {}): PostponeJob => ({
+  delayMs: init.delayMs ?? 0,
+});
+
+export const PostponeJobCodec: MessageCodec<PostponeJob> = messageCodec(
+  sizePostponeJob,
+  writePostponeJob,
+  readPostponeJob,
+);
+
+function sizePostponeJob(message: PostponeJob, _encoder: Encoder): number {
+  let size = 0;
+  if (message.delayMs !== 0) size += 1 + uint64Size(message.delayMs);
+  return size;
+}
+
+function writePostponeJob(message: PostponeJob, encoder: Encoder): void {
+  if (message.delayMs !== 0) {
+    encoder.byte(8);
+    encoder.uint64(message.delayMs);
+  }
+}
+
+function readPostponeJob(decoder: Decoder, end: number): PostponeJob {
+  let delayMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        delayMs = decoder.uint64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { delayMs };
+}
+
 export interface WorkResponse {
   readonly jobs: readonly QueueJob[];
   /** One for each acknowledgement, in any order. */
   readonly outcomes: readonly JobOutcome[];
-  /** Jobs whose locks were lost. Stop working on them: they go to other workers. */
+  /**
+   * Jobs whose locks were lost. Stop working on them: they go to other workers. Cancelled jobs are
+   * listed too: release such a job when you have stopped, or it stays locked until its lock expires.
+   */
   readonly lost: readonly JobOutcome[];
   /**
    * For the worker's log: settings of the queue that do not fit the subscription. Sent when they begin to apply.
@@ -1061,6 +1124,7 @@ export interface LeaderWorkRequest {
   readonly stop: boolean;
   /** Release all jobs of the holder at once, and end the call. */
   readonly leave: boolean;
+  readonly claims: readonly PartitionClaim[];
 }
 
 /** Creates a LeaderWorkRequest. Missing fields get proto3's default. */
@@ -1071,6 +1135,7 @@ export const leaderWorkRequest = (init: Partial<LeaderWorkRequest> = {}): Leader
   acknowledgements: init.acknowledgements ?? [],
   stop: init.stop ?? false,
   leave: init.leave ?? false,
+  claims: init.claims ?? [],
 });
 
 export const LeaderWorkRequestCodec: MessageCodec<LeaderWorkRequest> = messageCodec(
@@ -1090,6 +1155,8 @@ function sizeLeaderWorkRequest(message: LeaderWorkRequest, encoder: Encoder): nu
     size += 1 + encoder.close(encoder.open(), sizeRangeAcknowledgement(item, encoder));
   if (message.stop) size += 1 + 1;
   if (message.leave) size += 1 + 1;
+  for (const item of message.claims)
+    size += 1 + encoder.close(encoder.open(), sizePartitionClaim(item, encoder));
   return size;
 }
 
@@ -1121,6 +1188,11 @@ function writeLeaderWorkRequest(message: LeaderWorkRequest, encoder: Encoder): v
     encoder.byte(48);
     encoder.bool(message.leave);
   }
+  for (const item of message.claims) {
+    encoder.byte(58);
+    encoder.nested();
+    writePartitionClaim(item, encoder);
+  }
 }
 
 function readLeaderWorkRequest(decoder: Decoder, end: number): LeaderWorkRequest {
@@ -1130,6 +1202,7 @@ function readLeaderWorkRequest(decoder: Decoder, end: number): LeaderWorkRequest
   const acknowledgements: RangeAcknowledgement[] = [];
   let stop: boolean = false;
   let leave: boolean = false;
+  const claims: PartitionClaim[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1151,12 +1224,341 @@ function readLeaderWorkRequest(decoder: Decoder, end: number): LeaderWorkRequest
       case 48:
         leave = decoder.bool();
         break;
+      case 58:
+        claims.push(readPartitionClaim(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { open, clockMs, credits, acknowledgements, stop, leave };
+  return { open, clockMs, credits, acknowledgements, stop, leave, claims };
+}
+
+/**
+ * Presents all jobs that the worker holds in a partition to its new leader. Send one for each new leader epoch, also
+ * without jobs, because the leader waits for it.
+ */
+export interface PartitionClaim {
+  /** Chosen by the worker; the answer has the same. */
+  readonly id: number;
+  /** Index in `topics`. */
+  readonly topic: number;
+  readonly partition: number;
+  /** The epoch of the new leader. */
+  readonly leaderEpoch: number;
+  readonly jobs: readonly ClaimedJob[];
+}
+
+/** Creates a PartitionClaim. Missing fields get proto3's default. */
+export const partitionClaim = (init: Partial<PartitionClaim> = {}): PartitionClaim => ({
+  id: init.id ?? 0,
+  topic: init.topic ?? 0,
+  partition: init.partition ?? 0,
+  leaderEpoch: init.leaderEpoch ?? 0,
+  jobs: init.jobs ?? [],
+});
+
+export const PartitionClaimCodec: MessageCodec<PartitionClaim> = messageCodec(
+  sizePartitionClaim,
+  writePartitionClaim,
+  readPartitionClaim,
+);
+
+function sizePartitionClaim(message: PartitionClaim, encoder: Encoder): number {
+  let size = 0;
+  if (message.id !== 0) size += 1 + uint64Size(message.id);
+  if (message.topic !== 0) size += 1 + uint32Size(message.topic);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.leaderEpoch !== 0) size += 1 + sint32Size(message.leaderEpoch);
+  for (const item of message.jobs)
+    size += 1 + encoder.close(encoder.open(), sizeClaimedJob(item, encoder));
+  return size;
+}
+
+function writePartitionClaim(message: PartitionClaim, encoder: Encoder): void {
+  if (message.id !== 0) {
+    encoder.byte(8);
+    encoder.uint64(message.id);
+  }
+  if (message.topic !== 0) {
+    encoder.byte(16);
+    encoder.uint32(message.topic);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.partition);
+  }
+  if (message.leaderEpoch !== 0) {
+    encoder.byte(32);
+    encoder.sint32(message.leaderEpoch);
+  }
+  for (const item of message.jobs) {
+    encoder.byte(42);
+    encoder.nested();
+    writeClaimedJob(item, encoder);
+  }
+}
+
+function readPartitionClaim(decoder: Decoder, end: number): PartitionClaim {
+  let id: number = 0;
+  let topic: number = 0;
+  let partition: number = 0;
+  let leaderEpoch: number = 0;
+  const jobs: ClaimedJob[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        id = decoder.uint64();
+        break;
+      case 16:
+        topic = decoder.uint32();
+        break;
+      case 24:
+        partition = decoder.int32();
+        break;
+      case 32:
+        leaderEpoch = decoder.sint32();
+        break;
+      case 42:
+        jobs.push(readClaimedJob(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { id, topic, partition, leaderEpoch, jobs };
+}
+
+export interface ClaimedJob {
+  readonly topicId: string;
+  readonly offset: number;
+  /** The leader epoch in which the worker got the job, or last claimed it with success. */
+  readonly leaderEpoch: number;
+  readonly attempt: number;
+}
+
+/** Creates a ClaimedJob. Missing fields get proto3's default. */
+export const claimedJob = (init: Partial<ClaimedJob> = {}): ClaimedJob => ({
+  topicId: init.topicId ?? '',
+  offset: init.offset ?? 0,
+  leaderEpoch: init.leaderEpoch ?? 0,
+  attempt: init.attempt ?? 0,
+});
+
+export const ClaimedJobCodec: MessageCodec<ClaimedJob> = messageCodec(
+  sizeClaimedJob,
+  writeClaimedJob,
+  readClaimedJob,
+);
+
+function sizeClaimedJob(message: ClaimedJob, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.leaderEpoch !== 0) size += 1 + sint32Size(message.leaderEpoch);
+  if (message.attempt !== 0) size += 1 + uint32Size(message.attempt);
+  return size;
+}
+
+function writeClaimedJob(message: ClaimedJob, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.offset);
+  }
+  if (message.leaderEpoch !== 0) {
+    encoder.byte(24);
+    encoder.sint32(message.leaderEpoch);
+  }
+  if (message.attempt !== 0) {
+    encoder.byte(32);
+    encoder.uint32(message.attempt);
+  }
+}
+
+function readClaimedJob(decoder: Decoder, end: number): ClaimedJob {
+  let topicId: string = '';
+  let offset: number = 0;
+  let leaderEpoch: number = 0;
+  let attempt: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        offset = decoder.int64();
+        break;
+      case 24:
+        leaderEpoch = decoder.sint32();
+        break;
+      case 32:
+        attempt = decoder.uint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, offset, leaderEpoch, attempt };
+}
+
+export interface ClaimAnswer {
+  readonly id: number;
+  /**
+   * NONE: the holder has new locks on all jobs that are not refused. After an error, send the claim again.
+   * LEADER_NOT_AVAILABLE lets the worker go on with the jobs, like the answer to a heartbeat.
+   * COORDINATOR_LOAD_IN_PROGRESS does so too, and restarts their locks.
+   */
+  readonly error: number;
+  readonly message: string;
+  /** The jobs that the worker must stop. Each id is an index in the claim's `jobs`. */
+  readonly refused: readonly JobOutcome[];
+}
+
+/** Creates a ClaimAnswer. Missing fields get proto3's default. */
+export const claimAnswer = (init: Partial<ClaimAnswer> = {}): ClaimAnswer => ({
+  id: init.id ?? 0,
+  error: init.error ?? 0,
+  message: init.message ?? '',
+  refused: init.refused ?? [],
+});
+
+export const ClaimAnswerCodec: MessageCodec<ClaimAnswer> = messageCodec(
+  sizeClaimAnswer,
+  writeClaimAnswer,
+  readClaimAnswer,
+);
+
+function sizeClaimAnswer(message: ClaimAnswer, encoder: Encoder): number {
+  let size = 0;
+  if (message.id !== 0) size += 1 + uint64Size(message.id);
+  if (message.error !== 0) size += 1 + int32Size(message.error);
+  if (message.message !== '') size += 1 + encoder.stringSize(message.message);
+  for (const item of message.refused)
+    size += 1 + encoder.close(encoder.open(), sizeJobOutcome(item, encoder));
+  return size;
+}
+
+function writeClaimAnswer(message: ClaimAnswer, encoder: Encoder): void {
+  if (message.id !== 0) {
+    encoder.byte(8);
+    encoder.uint64(message.id);
+  }
+  if (message.error !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.error);
+  }
+  if (message.message !== '') {
+    encoder.byte(26);
+    encoder.string(message.message);
+  }
+  for (const item of message.refused) {
+    encoder.byte(34);
+    encoder.nested();
+    writeJobOutcome(item, encoder);
+  }
+}
+
+function readClaimAnswer(decoder: Decoder, end: number): ClaimAnswer {
+  let id: number = 0;
+  let error: number = 0;
+  let message: string = '';
+  const refused: JobOutcome[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        id = decoder.uint64();
+        break;
+      case 16:
+        error = decoder.int32();
+        break;
+      case 26:
+        message = decoder.string();
+        break;
+      case 34:
+        refused.push(readJobOutcome(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { id, error, message, refused };
+}
+
+export interface CancelledJob {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** Creates a CancelledJob. Missing fields get proto3's default. */
+export const cancelledJob = (init: Partial<CancelledJob> = {}): CancelledJob => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+});
+
+export const CancelledJobCodec: MessageCodec<CancelledJob> = messageCodec(
+  sizeCancelledJob,
+  writeCancelledJob,
+  readCancelledJob,
+);
+
+function sizeCancelledJob(message: CancelledJob, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  return size;
+}
+
+function writeCancelledJob(message: CancelledJob, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.offset);
+  }
+}
+
+function readCancelledJob(decoder: Decoder, end: number): CancelledJob {
+  let topicId: string = '';
+  let partition: number = 0;
+  let offset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        offset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, offset };
 }
 
 export interface OpenLeaderWork {
@@ -1179,6 +1581,10 @@ export interface OpenLeaderWork {
    * As in the subscription. Under a rate limit, the jobs of earlier topics are then sent first.
    */
   readonly prioritized: boolean | undefined;
+  /**
+   * The worker sends `claims` and reads `cancelled`. `holder` must then be its member id, "/" and a number.
+   */
+  readonly canClaim: boolean;
 }
 
 /** Creates a OpenLeaderWork. Missing fields get proto3's default. */
@@ -1190,6 +1596,7 @@ export const openLeaderWork = (init: Partial<OpenLeaderWork> = {}): OpenLeaderWo
   metadataIndex: init.metadataIndex ?? 0,
   receiveBytesMax: init.receiveBytesMax ?? 0,
   prioritized: init.prioritized,
+  canClaim: init.canClaim ?? false,
 });
 
 export const OpenLeaderWorkCodec: MessageCodec<OpenLeaderWork> = messageCodec(
@@ -1207,6 +1614,7 @@ function sizeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): number {
   if (message.metadataIndex !== 0) size += 1 + uint64Size(message.metadataIndex);
   if (message.receiveBytesMax !== 0) size += 1 + uint32Size(message.receiveBytesMax);
   if (message.prioritized !== undefined) size += 1 + 1;
+  if (message.canClaim) size += 1 + 1;
   return size;
 }
 
@@ -1239,6 +1647,10 @@ function writeOpenLeaderWork(message: OpenLeaderWork, encoder: Encoder): void {
     encoder.byte(120);
     encoder.bool(message.prioritized);
   }
+  if (message.canClaim) {
+    encoder.byte(56);
+    encoder.bool(message.canClaim);
+  }
 }
 
 function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
@@ -1249,6 +1661,7 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
   let metadataIndex: number = 0;
   let receiveBytesMax: number = 0;
   let prioritized: boolean | undefined = undefined;
+  let canClaim: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1273,12 +1686,15 @@ function readOpenLeaderWork(decoder: Decoder, end: number): OpenLeaderWork {
       case 120:
         prioritized = decoder.bool();
         break;
+      case 56:
+        canClaim = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topics, holder, resumes, metadataIndex, receiveBytesMax, prioritized };
+  return { group, topics, holder, resumes, metadataIndex, receiveBytesMax, prioritized, canClaim };
 }
 
 export interface TopicCredit {
@@ -1354,6 +1770,7 @@ export type RangeAcknowledgementAction =
   | { readonly case: 'reject'; readonly value: RejectJob }
   | { readonly case: 'renew'; readonly value: RenewJob }
   | { readonly case: 'giveBack'; readonly value: GiveBackJob }
+  | { readonly case: 'postpone'; readonly value: PostponeJob }
   | { readonly case: undefined };
 
 /** Creates a RangeAcknowledgement. Missing fields get proto3's default. */
@@ -1392,6 +1809,9 @@ function sizeRangeAcknowledgement(message: RangeAcknowledgement, encoder: Encode
       break;
     case 'giveBack':
       size += 1 + encoder.close(encoder.open(), sizeGiveBackJob(message.action.value, encoder));
+      break;
+    case 'postpone':
+      size += 1 + encoder.close(encoder.open(), sizePostponeJob(message.action.value, encoder));
       break;
     case undefined:
       break;
@@ -1433,6 +1853,11 @@ function writeRangeAcknowledgement(message: RangeAcknowledgement, encoder: Encod
       encoder.byte(50);
       encoder.nested();
       writeGiveBackJob(message.action.value, encoder);
+      break;
+    case 'postpone':
+      encoder.byte(90);
+      encoder.nested();
+      writePostponeJob(message.action.value, encoder);
       break;
     case undefined:
       break;
@@ -1483,6 +1908,9 @@ function readRangeAcknowledgement(decoder: Decoder, end: number): RangeAcknowled
       case 50:
         action = { case: 'giveBack', value: readGiveBackJob(decoder, decoder.end()) };
         break;
+      case 90:
+        action = { case: 'postpone', value: readPostponeJob(decoder, decoder.end()) };
+        break;
       case 58:
         topicId = decoder.string();
         break;
@@ -1519,6 +1947,11 @@ export interface LeaderWorkResponse {
   readonly warning: string;
   /** How often the group delivers a job at most. */
   readonly attemptsMax: number;
+  /** The cluster has metadata.version 20, so jobs can be claimed and postponed. */
+  readonly takesClaims: boolean;
+  readonly claims: readonly ClaimAnswer[];
+  /** Jobs to stop. They keep their locks, and are listed again until they are acknowledged. */
+  readonly cancelled: readonly CancelledJob[];
 }
 
 /** Creates a LeaderWorkResponse. Missing fields get proto3's default. */
@@ -1532,6 +1965,9 @@ export const leaderWorkResponse = (init: Partial<LeaderWorkResponse> = {}): Lead
   stopped: init.stopped ?? false,
   warning: init.warning ?? '',
   attemptsMax: init.attemptsMax ?? 0,
+  takesClaims: init.takesClaims ?? false,
+  claims: init.claims ?? [],
+  cancelled: init.cancelled ?? [],
 });
 
 export const LeaderWorkResponseCodec: MessageCodec<LeaderWorkResponse> = messageCodec(
@@ -1558,6 +1994,11 @@ function sizeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder): 
   if (message.stopped) size += 1 + 1;
   if (message.warning !== '') size += 1 + encoder.stringSize(message.warning);
   if (message.attemptsMax !== 0) size += 1 + uint32Size(message.attemptsMax);
+  if (message.takesClaims) size += 1 + 1;
+  for (const item of message.claims)
+    size += 1 + encoder.close(encoder.open(), sizeClaimAnswer(item, encoder));
+  for (const item of message.cancelled)
+    size += 1 + encoder.close(encoder.open(), sizeCancelledJob(item, encoder));
   return size;
 }
 
@@ -1601,6 +2042,20 @@ function writeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder):
     encoder.byte(72);
     encoder.uint32(message.attemptsMax);
   }
+  if (message.takesClaims) {
+    encoder.byte(80);
+    encoder.bool(message.takesClaims);
+  }
+  for (const item of message.claims) {
+    encoder.byte(90);
+    encoder.nested();
+    writeClaimAnswer(item, encoder);
+  }
+  for (const item of message.cancelled) {
+    encoder.byte(98);
+    encoder.nested();
+    writeCancelledJob(item, encoder);
+  }
 }
 
 function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkResponse {
@@ -1613,6 +2068,9 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
   let stopped: boolean = false;
   let warning: string = '';
   let attemptsMax: number = 0;
+  let takesClaims: boolean = false;
+  const claims: ClaimAnswer[] = [];
+  const cancelled: CancelledJob[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1646,12 +2104,34 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
       case 72:
         attemptsMax = decoder.uint32();
         break;
+      case 80:
+        takesClaims = decoder.bool();
+        break;
+      case 90:
+        claims.push(readClaimAnswer(decoder, decoder.end()));
+        break;
+      case 98:
+        cancelled.push(readCancelledJob(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { clockMs, lockMs, graceMs, jobs, drained, outcomes, stopped, warning, attemptsMax };
+  return {
+    clockMs,
+    lockMs,
+    graceMs,
+    jobs,
+    drained,
+    outcomes,
+    stopped,
+    warning,
+    attemptsMax,
+    takesClaims,
+    claims,
+    cancelled,
+  };
 }
 
 /** Jobs of one partition. */
@@ -1659,7 +2139,7 @@ export interface LockedJobs {
   /** Index in `topics`. */
   readonly topic: number;
   readonly topicId: string;
-  /** The locks end with this leadership. */
+  /** The locks end with this leadership, unless the worker claims them. */
   readonly leaderEpoch: number;
   readonly attempt: number;
   /** On the worker's clock. */

@@ -1,0 +1,135 @@
+/**
+ * Keeps a worker's jobs of one partition while the partition changes its leader. It presents
+ * ("claims") them to the new leader until that one decides, and holds their acknowledgements back
+ * meanwhile. A job is lost if its claim is refused, or if no leader vouches for it in time.
+ */
+import { ERRORS } from '@relevo/base/errors';
+import { ALREADY, lostLock } from './held-job.ts';
+import type { HeldJob, JobOrigin, OnOutcome } from './held-job.ts';
+import type { LeaderLink } from './leader-link.ts';
+import type { ClaimAnswer, JobAction, PartitionClaim } from './leader-messages.ts';
+import { settle } from './pending-acknowledgements.ts';
+import type { Entry } from './pending-acknowledgements.ts';
+
+/** The longest time that a worker waits for a new leader to load the state of the queue. */
+const WAIT_MAX_MS = 30_000;
+
+/** The partition and the epoch of its new leader. */
+type Target = Omit<PartitionClaim, 'id' | 'jobs'>;
+
+export class HandOver implements JobOrigin {
+  target: Target;
+  isDone = false;
+  /** The jobs to claim, each with the acknowledgements that wait for the new leader. */
+  readonly #jobs = new Map<HeldJob, Entry[]>();
+  readonly #endMs: number;
+  #obstacle = 'no answer';
+  /** The last claim that was sent. If its answer is lost, the leader may have locked the jobs for this link. */
+  #asked: { readonly target: Target; readonly link: LeaderLink; isInFlight: boolean } | undefined;
+
+  constructor(target: Target, nowMs: number) {
+    this.target = target;
+    this.#endMs = nowMs + WAIT_MAX_MS;
+  }
+
+  get jobs(): HeldJob[] {
+    return [...this.#jobs.keys()];
+  }
+
+  get hasJobs(): boolean {
+    return this.#jobs.size > 0;
+  }
+
+  add(job: HeldJob): void {
+    job.origin = this;
+    this.#jobs.set(job, []);
+  }
+
+  /** Keeps an acknowledgement for the new leader. */
+  hold(entry: Entry): void {
+    const entries = this.#jobs.get(entry.job);
+    if (entries === undefined) settle(entry, lostLock('the leader of its partition has changed'));
+    else entries.push(entry);
+  }
+
+  acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome): void {
+    if (job.ended !== undefined)
+      return done?.({ code: 'INVALID_RECORD_STATE', message: job.ended });
+    if (action.case !== 'renew') job.ended = ALREADY[action.case];
+    this.hold({ job, action, done });
+  }
+
+  lose(job: HeldJob, why: string): void {
+    const entries = this.#jobs.get(job) ?? [];
+    const failure = lostLock(why);
+    this.#jobs.delete(job);
+    if (job.ended === undefined) {
+      job.ended = failure.message;
+      job.onLost?.(failure);
+    }
+    for (const entry of entries) settle(entry, failure);
+  }
+
+  /** Gives up the jobs whose time is over, and sends the claim unless one is in flight. Call it regularly. */
+  advance(nowMs: number, linkToLeader: () => LeaderLink | undefined): void {
+    for (const job of this.#jobs.keys()) {
+      if (nowMs >= Math.min(job.handOverMs ?? 0, job.lockEndMs, this.#endMs))
+        this.lose(
+          job,
+          `the new leader of its partition did not take it over in time (${this.#obstacle})`,
+        );
+    }
+    this.isDone ||= nowMs >= this.#endMs;
+    const { target, jobs } = this;
+    const before = this.#asked?.target === target ? this.#asked : undefined;
+    if (this.isDone || before?.isInFlight === true) return;
+    const link = before?.link.isOpen === true ? before.link : linkToLeader();
+    if (link === undefined) return;
+    const asked = { target, link, isInFlight: true };
+    this.#asked = asked;
+    const claimed = jobs.map(({ topicId, record: { offset }, leaderEpoch, attempt }) => ({
+      topicId,
+      offset,
+      leaderEpoch,
+      attempt,
+    }));
+    link.claim({ ...target, jobs: claimed }, (answer) => {
+      asked.isInFlight = false;
+      if (answer !== undefined && target === this.target) this.#answered(answer, link, jobs, nowMs);
+    });
+  }
+
+  #answered(
+    { error, message, refused }: ClaimAnswer,
+    link: LeaderLink,
+    jobs: readonly HeldJob[],
+    sentMs: number,
+  ): void {
+    // `ClaimAnswer` in `queues.proto` says what these errors promise.
+    const restartsLocks = error === 0 || error === ERRORS.COORDINATOR_LOAD_IN_PROGRESS.number;
+    this.#obstacle = message;
+    if (!restartsLocks && error !== ERRORS.LEADER_NOT_AVAILABLE.number) return;
+    for (const job of this.#jobs.keys()) {
+      job.handOverMs = sentMs + link.leaseMs;
+      if (restartsLocks) link.extendLock(job, sentMs);
+    }
+    if (error !== 0) return;
+    this.isDone = true;
+    const reasons = new Map(refused.map((each) => [jobs[each.id], each.message]));
+    for (const [job, entries] of this.#jobs) {
+      if (reasons.has(job)) continue;
+      this.#jobs.delete(job);
+      job.leaderEpoch = this.target.leaderEpoch;
+      link.adopt(job, entries.map(takeOver));
+    }
+    for (const job of this.#jobs.keys())
+      this.lose(job, `the new leader of its partition says that ${reasons.get(job)}`);
+  }
+}
+
+/** Copies an acknowledgement for the new leader, without the doubts and retries from the old one. It is still reported once. */
+function takeOver(entry: Entry): Entry {
+  const { job, action, done } = entry;
+  entry.done = undefined;
+  return { job, action, done };
+}
