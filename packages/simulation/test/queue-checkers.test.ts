@@ -71,6 +71,7 @@ function evidence(events: readonly LeaderEvent[], more: Partial<Evidence> = {}):
     acknowledgements,
     sent: [],
     received: [],
+    cancellations: [],
     results: new Map(),
   };
   return { ...history, rules: RULES, ...job({}), ...stored(), ...letters(), ...more };

@@ -37,7 +37,14 @@ export const rateLimitRun: Scenario = staged(async (world) => {
     ...stageOf(world, cluster.addresses),
     topics: [JOBS, 'jobs_other'],
     rules: { attempts: 5, lockMs: 1_000, locksMax: 2_000, backoffMs: 0, isOrdered, clockJumpMs: 0 },
-    history: { sent: [], received: [], acknowledgements: [], atLeaders: [], results: new Map() },
+    history: {
+      sent: [],
+      received: [],
+      acknowledgements: [],
+      cancellations: [],
+      atLeaders: [],
+      results: new Map(),
+    },
   };
   cluster.watchBrokers((parts) => recordLeader(stage, parts));
   const startedMs: number[] = [];
@@ -150,7 +157,7 @@ async function stallWrites(cluster: CheckedCluster): Promise<void> {
 function sentMs({ history }: QueueStage): number[] {
   const sent: (LeaderEvent & { readonly job: string })[] = [];
   for (const event of history.atLeaders) {
-    if (event.action === 'deliver') sent.push(event);
+    if (event.action === 'deliver' && !event.isClaim) sent.push(event);
     if (event.action !== 'giveBack' || event.outcome === 'refused') continue;
     const index = sent.findLastIndex(
       ({ job, holder }) => job === event.job && holder === event.holder,

@@ -1,5 +1,5 @@
 /** Checks each job delivery against earlier acknowledgements, attempt limits, delays, transactions and key order. */
-import { describe, effectsOf, isFinal, offsetOf, partitionOf } from './queue-history.ts';
+import { describe, effectsOf, isFinal, offsetOf, partitionOf, workerOf } from './queue-history.ts';
 import type { Delivery, Evidence, JobEvent, LoggedJob, QueueRules } from './queue-history.ts';
 
 /** How far a broker's wall clock can be from the world's time. */
@@ -14,9 +14,30 @@ export function* checkDeliveries(evidence: Evidence): Generator<string> {
     if (event.action !== 'deliver') continue;
     yield* checkRecord(event, jobs.get(event.job), rules);
     yield* checkDecisions(event, before, rules);
-    yield* checkAttempt(event, before, rules);
+    yield* event.isClaim ? checkClaim(event, before) : checkAttempt(event, before, rules);
+    if (
+      !event.isClaim &&
+      evidence.cancellations.some(
+        ({ job, answeredMs }) => job === event.job && answeredMs < event.atMs,
+      )
+    )
+      yield `S6 delivered-after-cancel: ${describe(event)}`;
   }
   if (rules.isOrdered) yield* checkOrder(evidence);
+}
+
+/** Checks that a claim continues the job's latest delivery, and that no confirmed acknowledgement has ended that. */
+function* checkClaim(claim: Delivery, before: readonly JobEvent[]): Generator<string> {
+  const last = before.findLast(
+    (event) =>
+      event.action === 'deliver' || (event.action !== 'renew' && event.outcome === 'confirmed'),
+  );
+  if (
+    last?.action !== 'deliver' ||
+    workerOf(last) !== workerOf(claim) ||
+    last.attempt !== claim.attempt
+  )
+    yield `S7 stale-claim: ${describe(claim)} after ${last ? describe(last) : 'no delivery'}`;
 }
 
 function* checkRecord(
@@ -44,7 +65,7 @@ function* checkDecisions(
     if (event.action === 'deliver') continue;
     if (event.outcome !== 'confirmed' && event.leaderEpoch !== delivery.leaderEpoch) continue;
     if (isFinal(event)) yield `S1 delivered-again: ${describe(delivery)} after ${describe(event)}`;
-    const delayMs = event.action === 'release' ? (event.delayMs ?? rules.backoffMs) : 0;
+    const delayMs = event.delayMs ?? (event.action === 'release' ? rules.backoffMs : 0);
     if (delivery.atMs < event.atMs + delayMs - 2 * (SKEW_MS + rules.clockJumpMs)) {
       yield `early: ${describe(delivery)} within ${delayMs} ms of ${describe(event)}`;
     }
@@ -72,7 +93,9 @@ function* checkAttempt(
   const since = before
     .slice(before.indexOf(last))
     .filter((event) => event.leaderEpoch === last.leaderEpoch);
-  const expected = last.attempt + (since.some(({ action }) => action === 'giveBack') ? 0 : 1);
+  const expected =
+    last.attempt +
+    (since.some(({ action }) => action === 'giveBack' || action === 'postpone') ? 0 : 1);
   const isStored = since.some(
     (event) => event.action === 'release' && event.outcome === 'confirmed',
   );

@@ -1,5 +1,5 @@
 /** Checks from the leaders' responses that no job is locked twice at once (invariant S2), and not too many are. */
-import { describe, partitionOf } from './queue-history.ts';
+import { describe, partitionOf, workerOf } from './queue-history.ts';
 import type { Delivery, Evidence } from './queue-history.ts';
 
 /** The tolerance in comparisons of lock times, because a broker's clock runs slightly fast or slow. */
@@ -22,6 +22,10 @@ export function* checkLocks(evidence: Evidence): Generator<string> {
     if (event.action === 'leave') {
       locks = locks.filter((lock) => !isOwn(lock) || partitionOf(lock.job) !== event.partition);
     } else if (event.action === 'deliver') {
+      if (event.isClaim)
+        locks = locks.filter(
+          (lock) => lock.job !== event.job || workerOf(lock) !== workerOf(event),
+        );
       const held = locks.filter(
         ({ job, untilMs }) =>
           partitionOf(job) === partitionOf(event.job) && atMs < untilMs - DRIFT_MS,

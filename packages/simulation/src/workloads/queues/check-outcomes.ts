@@ -5,7 +5,9 @@ import type { Acknowledgement, DeadLetter, Evidence, JobEvent } from './queue-hi
 /** Checks that each delivery and confirmation that a worker got really came from a partition leader. */
 export function* checkAnswers(evidence: Evidence): Generator<string> {
   const effects = effectsOf(evidence);
-  const deliveries = evidence.atLeaders.filter((event) => event.action === 'deliver');
+  const deliveries = evidence.atLeaders
+    .filter((event) => event.action === 'deliver')
+    .filter(({ isClaim }) => !isClaim);
   for (const { job, value, attempt } of evidence.received) {
     const index = deliveries.findIndex((each) => each.job === job && each.attempt === attempt);
     if (index < 0)
@@ -56,6 +58,13 @@ export function* checkEndings(evidence: Evidence): Generator<string> {
     if (confirmed.length > 1) yield `S1 finished-twice: ${confirmed.map(describe).join(' and ')}`;
     const [letter, ...copies] = evidence.deadLetters.filter(isOwn);
     if (copies.length > 0) yield `duplicate-dead-letter: ${job} has ${copies.length + 1}`;
+    const { outcome = 'finished' } = evidence.cancellations.find(isOwn) ?? {};
+    if (
+      outcome === 'cancelled' &&
+      (letter ?? confirmed.find(({ action }) => action === 'accept')) !== undefined
+    )
+      yield `S6 finished-twice: ${job} was cancelled, and also accepted or dead-lettered`;
+    if (outcome !== 'finished' && letter === undefined) continue;
     yield* letter === undefined
       ? checkAccepted(ending, evidence)
       : checkFailed(ending, letter, evidence);

@@ -19,6 +19,7 @@ export function recordLeader(
 ): void {
   const acquire = shares.acquire.bind(shares);
   const acknowledge = shares.acknowledge.bind(shares);
+  const claim = shares.claim.bind(shares);
   const releaseAll = shares.releaseAll.bind(shares);
   const factsOf = (holder: string, at: PartitionAddress) => ({
     holder,
@@ -48,6 +49,25 @@ export function recordLeader(
               job: jobName(at.partition, offset, topicOf(at)),
             });
         }
+      }
+      done(outcome);
+    });
+
+  shares.claim = (request, done) =>
+    claim(request, (outcome) => {
+      const { group, member, at, jobs } = request;
+      if (group !== QUEUE || 'code' in outcome) return done(outcome);
+      for (const each of jobs) {
+        const job = jobName(at.partition, each.offset, topicOf(at));
+        world.count(`claim: ${outcome.get(each) ?? 'granted'}`);
+        if (!outcome.has(each))
+          record({
+            ...factsOf(member, at),
+            action: 'deliver',
+            job,
+            attempt: each.attempt,
+            isClaim: true,
+          });
       }
       done(outcome);
     });
@@ -97,6 +117,7 @@ export function recordLeader(
 function decisionOf(range: AcknowledgeRequest['acknowledgements'][number]): Decision {
   if (range.type === 'gap')
     throw new Error('a job was acknowledged as a gap, but the topic has none');
-  if (range.type === 'release') return { action: 'release', delayMs: range.delayMs };
+  if (range.type === 'release' || range.type === 'postpone')
+    return { action: range.type, delayMs: range.delayMs };
   return { action: range.type === 'progress' ? 'renew' : range.type };
 }

@@ -14,7 +14,7 @@ export interface QueueRules {
   readonly clockJumpMs: number;
 }
 
-export type Action = 'accept' | 'release' | 'reject' | 'renew' | 'giveBack';
+export type Action = 'accept' | 'release' | 'reject' | 'renew' | 'giveBack' | 'postpone';
 
 /** The result of a job's acknowledgement. It is `unknown` if the response was lost or reported a timeout. */
 export type Outcome = 'confirmed' | 'refused' | 'unknown';
@@ -48,6 +48,14 @@ export interface Delivery {
   readonly atMs: number;
   readonly attempt: number;
   readonly leaderEpoch: number;
+  /** True if the leader has not sent the job, but lets a worker keep it from an earlier leader. */
+  readonly isClaim?: boolean;
+}
+
+export interface Cancellation {
+  readonly job: string;
+  outcome: 'cancelled' | 'running' | 'finished' | 'unknown';
+  answeredMs: number;
 }
 
 /** A worker has left a partition, so the leader releases all jobs that the worker had locked there. */
@@ -65,6 +73,7 @@ export interface QueueHistory {
   /** The jobs that the workers have received. */
   readonly received: Received[];
   readonly acknowledgements: Acknowledgement[];
+  readonly cancellations: Cancellation[];
   /** The deliveries and acknowledgements as the partition leaders saw them, in the order in which they happened. */
   readonly atLeaders: LeaderEvent[];
   /** The result that the cluster has stored for each job, read at the end for jobs accepted with a result. */
@@ -117,6 +126,9 @@ export const effectsOf = (evidence: Evidence): JobEvent[] =>
   evidence.atLeaders
     .filter((event) => event.action !== 'leave')
     .filter((event) => event.action === 'deliver' || event.outcome !== 'refused');
+
+/** The worker behind the holder of a lock. The SDK adds "/" and a number for each stream. */
+export const workerOf = ({ holder }: Delivery): string => holder.replace(/\/\d+$/, '');
 
 export const isFinal = ({ action }: Pick<LeaderEvent, 'action'>): boolean =>
   action === 'accept' || action === 'reject';

@@ -17,7 +17,7 @@ import { checkStates, unfinishedJobs } from './check-states.ts';
 import { produceJobs } from './job-producer.ts';
 import { workWithKafka } from './kafka-worker.ts';
 import { recordLeader } from './leader-recorder.ts';
-import type { Evidence, Outcome } from './queue-history.ts';
+import type { Evidence, Outcome, QueueRules } from './queue-history.ts';
 import { readQueueLogs } from './queue-logs.ts';
 import { DEAD_LETTERS, JOBS, QUEUE, URGENT_JOBS, receiptOf } from './queue-stage.ts';
 import type { QueueActor, QueueStage } from './queue-stage.ts';
@@ -54,6 +54,10 @@ interface QueueOptions {
   readonly hasRetention: boolean;
   /** How far a fault moves a broker's wall clock. Default: a random choice. */
   readonly clockJumpMs?: number;
+  /** Settings that replace the random ones. */
+  readonly rules?: Partial<QueueRules>;
+  /** Workers in place of the usual ones, by name. */
+  readonly workers?: QueueOptions['moreWorkers'];
   /** Workers besides the usual ones, by name. */
   readonly moreWorkers?: Readonly<Record<string, (actor: QueueActor) => Promise<void>>>;
 }
@@ -73,7 +77,7 @@ export class QueueWorkload {
 
   constructor(world: World, cluster: CheckedCluster, options: QueueOptions) {
     const { prng, brokers } = options;
-    const workers = Object.entries({ ...WORKERS, ...options.moreWorkers });
+    const workers = Object.entries({ ...(options.workers ?? WORKERS), ...options.moreWorkers });
     this.clients = new Map(workers.map(([name, main]) => [name, () => this.#boot(name, main)]));
     this.#hasRetention = options.hasRetention;
     this.#world = world;
@@ -89,8 +93,16 @@ export class QueueWorkload {
         backoffMs: prng.pick([0, 200]),
         isOrdered: prng.chance(0.5),
         clockJumpMs: options.clockJumpMs ?? (prng.chance(0.25) ? prng.pick([300, 5_000]) : 0),
+        ...options.rules,
       },
-      history: { sent: [], received: [], acknowledgements: [], atLeaders: [], results: new Map() },
+      history: {
+        sent: [],
+        received: [],
+        acknowledgements: [],
+        cancellations: [],
+        atLeaders: [],
+        results: new Map(),
+      },
     };
     cluster.watchBrokers((parts) => recordLeader(this.stage, parts));
     this.faults = new Faults(cluster);

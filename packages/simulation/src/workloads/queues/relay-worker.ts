@@ -82,6 +82,8 @@ export function actionOf({
       return { case: action, value: { reason: undefined } };
     case 'renew':
       return { case: action, value: { progress: undefined } };
+    case 'postpone':
+      return { case: action, value: { delayMs: delayMs ?? 0 } };
     case 'giveBack':
       return { case: action, value: {} };
   }

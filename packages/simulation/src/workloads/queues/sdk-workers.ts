@@ -65,24 +65,25 @@ async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
   }
 }
 
-const receivedOf = ({ topic, partition, offset, value, attempt }: Job): Received => ({
+export const receivedOf = ({ topic, partition, offset, value, attempt }: Job): Received => ({
   job: jobName(partition, offset, topic),
   value: String(value),
   attempt,
 });
 
-function call(
+export function call(
   { prng }: QueueActor,
   job: Job,
   { action, delayMs, result }: Decision,
 ): Promise<void> {
   if (action === 'accept') return job.accept(result);
   if (action === 'reject') return job.reject('it cannot be done');
+  if (action === 'postpone') return job.postpone({ delayMs: delayMs ?? 0 });
   if (action === 'renew') return prng.chance(0.5) ? job.renew() : job.progress('half');
   return job.release(delayMs === undefined ? { error: 'it has failed' } : { delayMs });
 }
 
-function outcomeOfError(error: unknown): Outcome {
+export function outcomeOfError(error: unknown): Outcome {
   if (!(error instanceof RelevoError)) throw error;
   const outcome = outcomeOf(error.code);
   if (error.outcomeUnknown !== (outcome === 'unknown')) throw error;
