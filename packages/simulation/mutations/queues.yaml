@@ -148,3 +148,46 @@
         const isHidden = false;
   caughtBy: { scenario: swarm, profile: undo, seed: 2 }
   says: undo-jobs
+
+- name: claims-not-awaited
+  why: A new leader hands out jobs before the workers have presented theirs.
+  edits:
+    - file: coordination/src/shares/share-partition.ts
+      right: |-
+        hasJobs && !this.jobs.claimants.areAwaited &&
+      wrong: |-
+        hasJobs &&
+  caughtBy: { scenario: long-jobs, seed: 1 }
+  says: S7
+
+- name: claims-drop-acknowledgements
+  why: An accept that is made while the leader changes is confirmed, but never reaches the new leader.
+  edits:
+    - file: client-core/src/work/leader-link.ts
+      right: |-
+        for (const entry of entries) this.#pending.add(entry);
+      wrong: |-
+        for (const entry of entries) entry.done?.(undefined);
+  caughtBy: { scenario: long-jobs, seed: 1 }
+  says: invented-confirmation|S7 started-twice
+
+- name: cancellations-not-loaded
+  why: A new leader does not know that a running job was cancelled.
+  edits:
+    - file: coordination/src/shares/share-partition.ts
+      right: |-
+        jobs.cancelled = [...cancelled];
+      wrong: ''
+  caughtBy: { scenario: long-jobs, seed: 1 }
+  says: S6 delivered-after-cancel
+
+- name: postponed-job-overtaken
+  why: With order per key, later jobs pass one that was postponed in its first attempt.
+  edits:
+    - file: coordination/src/shares/delay-page.ts
+      right: |-
+        job.deliveryCount > 0 || job.isPostponed === true;
+      wrong: |-
+        job.deliveryCount > 0;
+  caughtBy: { scenario: long-jobs, seed: 1 }
+  says: key-order

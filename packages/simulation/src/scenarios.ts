@@ -16,6 +16,7 @@ import { largeLogsRun } from './scenarios/large-logs.ts';
 import { largeTopicsRun } from './scenarios/large-topics.ts';
 import { ledgerRun } from './scenarios/ledger.ts';
 import { UNSYNCED_TAILS, logInjuriesRun } from './scenarios/log-injuries.ts';
+import { longJobsRun } from './scenarios/long-jobs.ts';
 import { lostQuorumRun } from './scenarios/lost-quorum.ts';
 import { lostSectorsRun } from './scenarios/lost-sectors.ts';
 import { namesRun } from './scenarios/names.ts';
@@ -65,6 +66,7 @@ export type ScenarioName =
   | 'large-topics'
   | 'ledger'
   | 'log-injuries'
+  | 'long-jobs'
   | 'lost-quorum'
   | 'lost-sectors'
   | 'names'
@@ -107,6 +109,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'large-topics': largeTopicsRun,
   ledger: ledgerRun,
   'log-injuries': logInjuriesRun,
+  'long-jobs': longJobsRun,
   'lost-quorum': lostQuorumRun,
   'lost-sectors': lostSectorsRun,
   names: namesRun,

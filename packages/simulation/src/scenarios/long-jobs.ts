@@ -1,0 +1,68 @@
+/**
+ * Jobs run, are postponed and are cancelled while their partitions change leaders. The worker
+ * "steady" always reports in time, so each job that it accepts must start once. The worker
+ * "unlucky" is frozen, cut off or killed, so its claims come late. The checkers of `queues` apply too.
+ */
+import { report } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
+import { cancelJobs, checkStarts, workLong } from '../workloads/queues/long-workers.ts';
+import type { Start } from '../workloads/queues/long-workers.ts';
+import { JOBS } from '../workloads/queues/queue-stage.ts';
+import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
+import { workOnRelay } from '../workloads/queues/relay-worker.ts';
+import { connectClient } from '../workloads/workload.ts';
+import { bootCluster, staged } from './staged.ts';
+
+const GRACE_MS = 3_000;
+
+export const longJobsRun: Scenario = staged(async (world) => {
+  const prng = world.prng.split('long-jobs');
+  const cluster = bootCluster(world, () => ({
+    ...QUEUE_SETTINGS,
+    'group.consumer.disconnect.grace.ms': String(GRACE_MS),
+    'group.consumer.session.timeout.ms': String(GRACE_MS),
+    'log.roll.ms': '60000',
+  }));
+  const starts: Start[] = [];
+  const workload = new QueueWorkload(world, cluster, {
+    prng,
+    brokers: cluster.addresses,
+    hasRetention: false,
+    rules: { lockMs: GRACE_MS, clockJumpMs: 0, locksMax: 2_000 },
+    workers: {
+      steady: (actor) => workLong(actor, starts),
+      unlucky: (actor) => workLong(actor, []),
+      canceller: cancelJobs,
+      ...prng.pick([{}, {}, { relay: workOnRelay }, { kafka: workWithKafka }]),
+    },
+  });
+  await workload.untilHealthy();
+  await workload.start();
+  const { admin } = await connectClient(world, 'operator', cluster.addresses);
+  const leader = (): number => Math.max(0, cluster.partitions(JOBS)[0]?.leader ?? 0);
+
+  /** A broker that returns gets its partitions back, so each restart makes two changes in a row. */
+  async function changeLeader(): Promise<void> {
+    const [id, how] = [leader(), prng.pick(['stop', 'kill', 'election'] as const)];
+    world.count(`change of leader: ${how}`);
+    if (how === 'election') {
+      const replicas = [...cluster.ids.filter((each) => each !== id), id];
+      await admin.moves.start({ partitions: [{ topic: JOBS, partition: 0, replicas }] });
+      await admin.electLeaders();
+      return world.sleep(prng.between(0, 700));
+    }
+    await (how === 'stop' ? cluster.stop(id) : cluster.process(id).kill({ unsynced: 'lose' }));
+    await world.sleep(prng.between(0, 700));
+    cluster.boot(id);
+    await workload.untilHealthy();
+  }
+
+  await world.sleep(prng.between(500, 1_200));
+  workload.stage.phase = 'faults';
+  const boot = (): void => workload.clients.get('unlucky')?.();
+  const hurt = prng.chance(0.4) ? workload.faults.hurtClient('unlucky', boot) : undefined;
+  for (let round = prng.integer(1, 2); round > 0; round--) await changeLeader();
+  await hurt;
+  report([...checkStarts(starts, await workload.finish())]);
+});
