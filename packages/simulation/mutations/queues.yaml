@@ -157,7 +157,7 @@
         hasJobs && !this.jobs.claimants.areAwaited &&
       wrong: |-
         hasJobs &&
-  caughtBy: { scenario: long-jobs, seed: 1 }
+  caughtBy: { scenario: long-jobs, seed: 9 }
   says: S7
 
 - name: claims-drop-acknowledgements
@@ -178,7 +178,7 @@
       right: |-
         jobs.cancelled = [...cancelled];
       wrong: ''
-  caughtBy: { scenario: long-jobs, seed: 1 }
+  caughtBy: { scenario: long-jobs, seed: 7 }
   says: S6 delivered-after-cancel
 
 - name: postponed-job-overtaken
@@ -189,5 +189,5 @@
         job.deliveryCount > 0 || job.isPostponed === true;
       wrong: |-
         job.deliveryCount > 0;
-  caughtBy: { scenario: long-jobs, seed: 1 }
+  caughtBy: { scenario: long-jobs, seed: 5 }
   says: key-order
