@@ -200,6 +200,7 @@ const EXPORT_EVERYTHING = [
   'http-api',
   'runtime',
   'client-core',
+  'client-connection',
   'examples',
 ];
 

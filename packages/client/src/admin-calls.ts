@@ -8,13 +8,13 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
+import { CallFailure } from '@relevo/client-connection/any-broker';
+import type { AnyBrokerAnswer } from '@relevo/client-connection/any-broker';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
+import type { Metadata } from '@relevo/client-connection/metadata';
 import type { AdminCallOptions } from './admin-options.ts';
-import { CallFailure } from './any-broker.ts';
-import type { AnyBrokerAnswer } from './any-broker.ts';
-import type { ClientPorts } from './client-ports.ts';
-import { RelevoError, callError } from './errors.ts';
 import type { Call } from './groups-admin.ts';
-import type { Metadata } from './metadata.ts';
 import { whyNotRead } from './offset-lookup.ts';
 
 interface Deps {

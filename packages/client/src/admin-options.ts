@@ -1,7 +1,5 @@
 /** Checks of the arguments of admin calls: unknown names and values of the wrong type. */
-import { RelevoError } from './errors.ts';
-import { checkedIsolation } from './isolation.ts';
-import type { Isolation } from './isolation.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
 import {
   DAY_MS,
   checkFunction,
@@ -13,8 +11,10 @@ import {
   text,
   wholeWithin,
   within,
-} from './options.ts';
-import type { NamesOf } from './options.ts';
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
+import { checkedIsolation } from './isolation.ts';
+import type { Isolation } from './isolation.ts';
 
 /** Options of every admin call. */
 export interface AdminCallOptions {

@@ -1,7 +1,7 @@
 /** The results of admin calls for topics and the cluster. */
 import type { Timeline } from '@relevo/domain/timeline';
 import type { DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
-import type { RelevoError } from './errors.ts';
+import type { RelevoError } from '@relevo/client-connection/errors';
 
 export interface CreatedTopic {
   readonly topic: string;

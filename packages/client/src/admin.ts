@@ -7,6 +7,13 @@ import {
 } from '@relevo/rpc/gen/client/admin';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { TopicView } from '@relevo/client-connection/cluster-view';
+import type { Connections } from '@relevo/client-connection/connections';
+import { RelevoError, brokerError } from '@relevo/client-connection/errors';
+import type { Metadata } from '@relevo/client-connection/metadata';
+import { list } from '@relevo/client-connection/options';
+import { bounded, deferred } from '@relevo/client-connection/waiting';
 import { AdminCalls, TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
 import {
   checkBroker,
@@ -55,10 +62,6 @@ import type {
   BrokerSettingsChange,
   BrokerSettingsQuery,
 } from './broker-settings.ts';
-import type { ClientPorts } from './client-ports.ts';
-import type { TopicView } from './cluster-view.ts';
-import type { Connections } from './connections.ts';
-import { RelevoError, brokerError } from './errors.ts';
 import {
   checkDeletion,
   checkGroup,
@@ -76,7 +79,6 @@ import { GroupsAdmin } from './groups-admin.ts';
 import type { DescribedGroup, ListedGroups, ResetOffset } from './groups-admin.ts';
 import { describeLogDirs } from './log-dirs.ts';
 import type { LogDir } from './log-dirs.ts';
-import type { Metadata } from './metadata.ts';
 import { MirrorsAdmin } from './mirrors-admin.ts';
 import { MovesAdmin } from './moves-admin.ts';
 import type { ControllerCalls } from './moves-admin.ts';
@@ -88,7 +90,6 @@ import {
   lookUpOffsets,
 } from './offset-lookup.ts';
 import type { AskLeader, FoundOffset, OffsetQuery } from './offset-lookup.ts';
-import { list } from './options.ts';
 import { QueuesAdmin } from './queue/queues-admin.ts';
 import type { ReceiptCheck } from './receipts/verdict.ts';
 import { verifyReceipts } from './receipts/verify-receipts.ts';
@@ -102,7 +103,6 @@ import { withValidation } from './schemas/typed-options.ts';
 import type { NewTypedTopic } from './schemas/typed-options.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
-import { bounded, deferred } from './waiting.ts';
 
 export interface AdminDeps {
   readonly ports: ClientPorts;

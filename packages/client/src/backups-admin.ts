@@ -4,14 +4,14 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import type { Acl } from '@relevo/base/rights';
 import { BackupsService as methods } from '@relevo/rpc/gen/client/backups';
 import type * as wire from '@relevo/rpc/gen/client/backups';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { checkFunction, flag, text } from '@relevo/client-connection/options';
+import { poll } from '@relevo/client-connection/waiting';
 import { explainOldBroker } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
 import { checkCall, checkTopic } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { ClientPorts } from './client-ports.ts';
 import type { Call } from './groups-admin.ts';
-import { checkFunction, flag, text } from './options.ts';
-import { poll } from './waiting.ts';
 
 export type ArchiveStatus = wire.DescribeArchiveResponse;
 export type RestorePoint = wire.RestorePoint;

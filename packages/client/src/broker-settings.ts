@@ -1,11 +1,11 @@
 /** The settings of brokers, as the SDK shows and changes them. */
 import { AdminService } from '@relevo/rpc/gen/client/admin';
+import type { Connections } from '@relevo/client-connection/connections';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { flag, list, text } from '@relevo/client-connection/options';
 import { checkBroker, checkCall, checkConfig } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { DescribedCluster } from './admin-results.ts';
-import type { Connections } from './connections.ts';
-import { RelevoError, callError } from './errors.ts';
-import { flag, list, text } from './options.ts';
 
 export interface BrokerSettingsQuery extends AdminCallOptions {
   /** The broker to describe. Default: the cluster-wide settings; values from files then come from any one broker. */

@@ -1,13 +1,13 @@
 /** `admin.brokers`: takes brokers out of service, for a restart or for good. */
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { checkFunction, flag } from '@relevo/client-connection/options';
+import { poll } from '@relevo/client-connection/waiting';
 import { checkBroker, checkCall } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import { RelevoError } from './errors.ts';
 import { firstStall } from './moves-admin.ts';
 import type { ControllerCalls, MovePlan, ProgressOptions } from './moves-admin.ts';
-import { checkFunction, flag } from './options.ts';
-import { poll } from './waiting.ts';
 
 export interface StopCheck {
   readonly canStop: boolean;

@@ -12,10 +12,10 @@ import { createLogger } from '@relevo/runtime/logger';
 import type { LogLevel } from '@relevo/runtime/logger';
 import { otherProtocolAt } from '@relevo/runtime/other-protocol';
 import { tlsConnect } from '@relevo/runtime/tls-connect';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { RelevoError } from '@relevo/client-connection/errors';
 import { loggerWith } from './client-logger.ts';
 import type { ClientLogger } from './client-logger.ts';
-import type { ClientPorts } from './client-ports.ts';
-import { RelevoError } from './errors.ts';
 import type { ConnectionSecurity } from './security/connection-options.ts';
 import { loginWith } from './security/login.ts';
 

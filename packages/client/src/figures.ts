@@ -1,5 +1,5 @@
 /** The counters behind `Relevo.metrics`. */
-import type { TopicPartition } from './topic-partition.ts';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 
 /** Upper bounds of the histogram of acknowledgement times, ms. */
 const BOUNDS_MS = [

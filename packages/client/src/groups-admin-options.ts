@@ -1,9 +1,16 @@
 /** Arguments of the admin calls for groups, and their checks. */
+import { RelevoError } from '@relevo/client-connection/errors';
+import {
+  checkNames,
+  flag,
+  invalid,
+  list,
+  text,
+  wholeWithin,
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { AdminCallOptions } from './admin-options.ts';
-import { RelevoError } from './errors.ts';
-import { checkNames, flag, invalid, list, text, wholeWithin } from './options.ts';
-import type { NamesOf } from './options.ts';
-import type { TopicPartition } from './topic-partition.ts';
 
 export interface TopicPartitions {
   readonly topic: string;

@@ -15,10 +15,10 @@ import {
   type ListedGroup as ListedMessage,
   type ResetOffsetsRequestTo,
 } from '@relevo/rpc/gen/client/groups';
+import { RelevoError, brokerError } from '@relevo/client-connection/errors';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { AdminCallOptions } from './admin-options.ts';
-import { RelevoError, brokerError } from './errors.ts';
 import type { OffsetReset, ResetPosition, TopicPartitions } from './groups-admin-options.ts';
-import type { TopicPartition } from './topic-partition.ts';
 
 export interface ListedGroup {
   readonly group: string;

@@ -2,15 +2,19 @@
 export { Relevo } from './relevo.ts';
 export type { DefaultInput, RelevoOptions } from './relevo.ts';
 export type { ClientLogger } from './client-logger.ts';
-export type { ConnectionStatus, StatusListener } from './connection-status.ts';
+export type { ConnectionStatus, StatusListener } from '@relevo/client-connection/connection-status';
 export type { AcknowledgementTimes, ClientMetrics } from './figures.ts';
 export type { Health, HealthOptions, HealthProblem, PartHealth } from './health/health.ts';
 export type { MetricsRegistry } from './metric-family.ts';
 export type { Isolation } from './isolation.ts';
 export { stringHeaders } from './headers.ts';
 export { tickOf } from './schedules.ts';
-export { ClientError, OWN_ERRORS, RelevoError } from './errors.ts';
-export type { ClientErrorCode, RelevoErrorCode, OwnErrorCode } from './errors.ts';
+export { ClientError, OWN_ERRORS, RelevoError } from '@relevo/client-connection/errors';
+export type {
+  ClientErrorCode,
+  RelevoErrorCode,
+  OwnErrorCode,
+} from '@relevo/client-connection/errors';
 export * as serializers from './serializers.ts';
 export type { Serializer } from './serializers.ts';
 export type { Producer } from './producer/producer.ts';
@@ -66,7 +70,7 @@ export type { GroupOffset } from './group/offsets.ts';
 export type { BatchRunOptions, RecordRunOptions, RunOptions } from './group/run-options.ts';
 export type { HandlerContext, HandlingOptions, RetryOptions } from './handlers/handling-options.ts';
 export { UnrecoverableError } from './handlers/unrecoverable-error.ts';
-export type { TopicPartition, Truncation } from './topic-partition.ts';
+export type { TopicPartition, Truncation } from '@relevo/client-connection/topic-partition';
 export type { Admin } from './admin.ts';
 export type {
   CreatedTopic,

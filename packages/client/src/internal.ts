@@ -3,10 +3,10 @@
  * release, so the streams and connector packages require the exact same version of the SDK.
  */
 export { loggerWith } from './client-logger.ts';
-export type { ClientPorts } from './client-ports.ts';
+export type { ClientPorts } from '@relevo/client-connection/client-ports';
 export { deadLetterHeaders } from './consumer/dead-letters.ts';
 export type { DeadLetter } from './consumer/dead-letters.ts';
-export { callError } from './errors.ts';
+export { callError } from '@relevo/client-connection/errors';
 export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
@@ -23,8 +23,8 @@ export {
   text,
   unknownName,
   wholeWithin,
-} from './options.ts';
-export type { NamesOf } from './options.ts';
+} from '@relevo/client-connection/options';
+export type { NamesOf } from '@relevo/client-connection/options';
 export { memberFactoryOf } from './processor/member-factory.ts';
 export type { OwnedPartition, Progress } from './processor/owned-partition.ts';
 export type { TransactionalMember } from './processor/transactional-member.ts';
@@ -55,4 +55,4 @@ export { loadTracing } from './tracing/load-tracing.ts';
 export type { RecordSpan, TracedRecord, Tracing } from './tracing/tracing.ts';
 export { TRANSACTION_STATES } from './transactions/transaction-admin.ts';
 export { portsOf, untilAvailable } from './until-available.ts';
-export { deferred, onAbort } from './waiting.ts';
+export { deferred, onAbort } from '@relevo/client-connection/waiting';

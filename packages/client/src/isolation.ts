@@ -1,6 +1,6 @@
 /** Which records of transactions a reader gets (KIP-98). */
 import { Isolation as WireIsolation } from '@relevo/rpc/gen/client/fetch';
-import { oneOf } from './options.ts';
+import { oneOf } from '@relevo/client-connection/options';
 
 /**
  * `read_committed`: records of aborted transactions are skipped, and a partition ends where its oldest open transaction

@@ -2,9 +2,9 @@
 import { RpcError } from '@relevo/base/ports';
 import { AdminService, describeLogDirsRequest } from '@relevo/rpc/gen/client/admin';
 import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
-import type { Connections } from './connections.ts';
-import { callError } from './errors.ts';
-import type { RelevoError } from './errors.ts';
+import type { Connections } from '@relevo/client-connection/connections';
+import { callError } from '@relevo/client-connection/errors';
+import type { RelevoError } from '@relevo/client-connection/errors';
 
 const ANSWER_MS = 5_000;
 

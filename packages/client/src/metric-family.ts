@@ -5,7 +5,7 @@
  * A registry accepts each metric name only once, so all clients in a process share the metric
  * objects. Labels tell the clients apart, and values with equal labels are summed.
  */
-import { checkMethods } from './options.ts';
+import { checkMethods } from '@relevo/client-connection/options';
 
 /** A `Registry` of prom-client 14 or later. */
 export interface MetricsRegistry {

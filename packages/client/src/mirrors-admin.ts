@@ -4,17 +4,22 @@ import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import { waitOut } from '@relevo/domain/passing-states';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
+import { CallFailure } from '@relevo/client-connection/any-broker';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { Connections } from '@relevo/client-connection/connections';
+import {
+  RelevoError,
+  callError,
+  callbackError,
+  isRetriable,
+} from '@relevo/client-connection/errors';
+import type { Metadata } from '@relevo/client-connection/metadata';
+import { checkFunction, checkNames, text } from '@relevo/client-connection/options';
+import { bounded, deferred, poll, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import { TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
 import { checkCall } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import { CallFailure } from './any-broker.ts';
-import type { ClientPorts } from './client-ports.ts';
-import type { Connections } from './connections.ts';
-import { RelevoError, callError, callbackError, isRetriable } from './errors.ts';
-import type { Metadata } from './metadata.ts';
-import { checkFunction, checkNames, text } from './options.ts';
-import { bounded, deferred, poll, sleepUnlessAborted } from './waiting.ts';
 
 type WithTls<Part> = Partial<Omit<Part, 'tls'>> & {
   readonly tls?: Partial<wire.MirrorTls> | undefined;

@@ -2,14 +2,21 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import type * as wire from '@relevo/rpc/gen/client/moves';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { RelevoError, brokerError } from '@relevo/client-connection/errors';
+import {
+  checkFunction,
+  checkNames,
+  flag,
+  invalid,
+  list,
+  wholeWithin,
+} from '@relevo/client-connection/options';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import { poll } from '@relevo/client-connection/waiting';
 import { checkCall, checkNumbers, checkTopic } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { ClientPorts } from './client-ports.ts';
-import { RelevoError, brokerError } from './errors.ts';
 import type { Call } from './groups-admin.ts';
-import { checkFunction, checkNames, flag, invalid, list, wholeWithin } from './options.ts';
-import type { TopicPartition } from './topic-partition.ts';
-import { poll } from './waiting.ts';
 
 export type MovePlan = wire.MovePlan;
 export type PlannedMove = wire.PlannedMove;

@@ -2,10 +2,10 @@
 import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/domain/mqtt-clients';
 import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
+import { text, wholeWithin } from '@relevo/client-connection/options';
 import { checkCall } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { ControllerCalls } from './moves-admin.ts';
-import { text, wholeWithin } from './options.ts';
 
 export interface MqttClientsQuery extends AdminCallOptions {
   /** Only clients whose id or user name contains this text. Default: all. */

@@ -8,18 +8,18 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { FetchService, listedOffset } from '@relevo/rpc/gen/client/fetch';
 import type { ListOffsetsPartition, ListedOffset } from '@relevo/rpc/gen/client/fetch';
-import type { ClientPorts } from './client-ports.ts';
-import { whyNoLeader } from './cluster-view.ts';
-import type { PartitionView } from './cluster-view.ts';
-import type { Connections } from './connections.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { whyNoLeader } from '@relevo/client-connection/cluster-view';
+import type { PartitionView } from '@relevo/client-connection/cluster-view';
+import type { Connections } from '@relevo/client-connection/connections';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel } from '@relevo/base/ports';
-import { RelevoError, brokerError, callError, isRetriable } from './errors.ts';
-import type { RelevoErrorCode } from './errors.ts';
+import { RelevoError, brokerError, callError, isRetriable } from '@relevo/client-connection/errors';
+import type { RelevoErrorCode } from '@relevo/client-connection/errors';
+import { CONTROLLER_WAIT_MS } from '@relevo/client-connection/metadata';
+import type { Metadata } from '@relevo/client-connection/metadata';
 import { wireIsolation } from './isolation.ts';
 import type { Isolation } from './isolation.ts';
-import { CONTROLLER_WAIT_MS } from './metadata.ts';
-import type { Metadata } from './metadata.ts';
 
 /** The protocol's special timestamps for the start and end of a log. */
 export const EARLIEST_TIMESTAMP = -2;

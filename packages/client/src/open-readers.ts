@@ -1,6 +1,6 @@
 /** Tracks the open consumers and workers of a client, to close them, report their health and warn of leaks. */
 import type { Logger } from '@relevo/base/ports';
-import type { RelevoError } from './errors.ts';
+import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Activity } from './health/health.ts';
 
 interface Reader {

@@ -1,24 +1,10 @@
 /** A client for one cluster. Its producers, consumers and admin share the metadata and one connection per broker. */
 import { parseHostPort } from '@relevo/base/host-port';
-import { Admin } from './admin.ts';
-import type { ClientLogger } from './client-logger.ts';
-import type { ClientPorts } from './client-ports.ts';
-import type { ConnectionStatus, StatusListener } from './connection-status.ts';
-import { Connections } from './connections.ts';
-import { Consumer } from './consumer/consumer.ts';
-import type { ConsumerDeps, OpenConsumer } from './consumer/consumer.ts';
-import type { ConsumerOptions, DefaultData } from './consumer/consumer-options.ts';
-import { RelevoError, closedError } from './errors.ts';
-import { Figures } from './figures.ts';
-import { GroupConsumer } from './group/group-consumer.ts';
-import type { GroupConsumerOptions } from './group/group-options.ts';
-import type { ClientMetrics } from './figures.ts';
-import { HealthCheck } from './health/health-check.ts';
-import type { Health, HealthOptions } from './health/health.ts';
-import { Metadata } from './metadata.ts';
-import type { MetricsRegistry } from './metric-family.ts';
-import { OpenReaders } from './open-readers.ts';
-import type { ReaderLabel } from './open-readers.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { ConnectionStatus, StatusListener } from '@relevo/client-connection/connection-status';
+import { Connections } from '@relevo/client-connection/connections';
+import { RelevoError, closedError } from '@relevo/client-connection/errors';
+import { Metadata } from '@relevo/client-connection/metadata';
 import {
   DAY_MS,
   checkMethods,
@@ -29,8 +15,22 @@ import {
   oneOf,
   text,
   within,
-} from './options.ts';
-import type { NamesOf } from './options.ts';
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
+import { Admin } from './admin.ts';
+import type { ClientLogger } from './client-logger.ts';
+import { Consumer } from './consumer/consumer.ts';
+import type { ConsumerDeps, OpenConsumer } from './consumer/consumer.ts';
+import type { ConsumerOptions, DefaultData } from './consumer/consumer-options.ts';
+import { Figures } from './figures.ts';
+import { GroupConsumer } from './group/group-consumer.ts';
+import type { GroupConsumerOptions } from './group/group-options.ts';
+import type { ClientMetrics } from './figures.ts';
+import { HealthCheck } from './health/health-check.ts';
+import type { Health, HealthOptions } from './health/health.ts';
+import type { MetricsRegistry } from './metric-family.ts';
+import { OpenReaders } from './open-readers.ts';
+import type { ReaderLabel } from './open-readers.ts';
 import { setMemberFactory } from './processor/member-factory.ts';
 import { Processor } from './processor/processor.ts';
 import type {

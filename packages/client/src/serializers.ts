@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
-import { RelevoError } from './errors.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
 
 export interface Serializer<In, Out = In> {
   /** Strings are written as UTF-8. Null stays null; as a value it is a tombstone. */

@@ -2,14 +2,14 @@
  * Closes a client: first consumers and workers, whose handlers may still produce, then producers,
  * then connections. If `close` is called several times, the earliest deadline applies.
  */
-import type { ClientPorts } from './client-ports.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { DAY_MS, checkMethods, checkNames, within } from '@relevo/client-connection/options';
+import { isDoneBefore, onAbort } from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from './close-deadline.ts';
 import type { CloseDeadline } from './close-deadline.ts';
 import type { OpenReaders } from './open-readers.ts';
-import { DAY_MS, checkMethods, checkNames, within } from './options.ts';
 import type { UnsentRecords } from './producer/producer-options.ts';
 import type { Producers } from './producer/producers.ts';
-import { isDoneBefore, onAbort } from './waiting.ts';
 
 export interface CloseOptions {
   /**

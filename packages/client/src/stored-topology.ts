@@ -1,6 +1,6 @@
 import { TOPOLOGY_SUFFIX, parseTopology } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { RelevoError } from './errors.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
 import type { Relevo } from './relevo.ts';
 
 /** Reads the topology that a stream application stored when it last started; undefined if none is stored yet. */

@@ -1,7 +1,7 @@
 /** Internal: lets Relevo's libraries, such as streams, wait at startup until the cluster is available. */
-import type { ClientPorts } from './client-ports.ts';
-import type { RelevoError } from './errors.ts';
-import { sleepUnlessAborted } from './waiting.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { RelevoError } from '@relevo/client-connection/errors';
+import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 
 const PORTS = Symbol.for('relevo.ports');
 const RETRY_MS = 1_000;

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { metadataUpdate } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import { brokerId } from '@relevo/base/ids';
-import { ClusterView } from '../src/cluster-view.ts';
+import { ClusterView } from '@relevo/client-connection/cluster-view';
 import { World } from '@relevo/simulation/world';
 import { ModelCluster } from './model-cluster.ts';
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import type { BrokerId, LeaderEpoch, PartitionEpoch } from '@relevo/base/ids';
 import type { Clock, Random } from '@relevo/base/ports';
-import type { TopicView } from '../src/cluster-view.ts';
+import type { TopicView } from '@relevo/client-connection/cluster-view';
 import { STICKY_MAX_MS, StickyPartition } from '../src/producer/partitioner.ts';
 
 const BATCH_BYTES = 1_000;

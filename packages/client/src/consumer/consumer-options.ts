@@ -1,11 +1,7 @@
 import type { Buffer } from 'node:buffer';
 import type { ErrorCode } from '@relevo/base/errors';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
-import { RelevoError } from '../errors.ts';
-import { checkedIsolation } from '../isolation.ts';
-import type { Isolation } from '../isolation.ts';
-import type { InvalidRecordPolicy } from './invalid-records.ts';
-import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../offset-lookup.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
   checkMethods,
@@ -16,10 +12,14 @@ import {
   oneOf,
   text,
   wholeWithin,
-} from '../options.ts';
-import type { NamesOf } from '../options.ts';
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
+import type { TopicPartition, Truncation } from '@relevo/client-connection/topic-partition';
+import { checkedIsolation } from '../isolation.ts';
+import type { Isolation } from '../isolation.ts';
+import type { InvalidRecordPolicy } from './invalid-records.ts';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../offset-lookup.ts';
 import type { Serializer } from '../serializers.ts';
-import type { TopicPartition, Truncation } from '../topic-partition.ts';
 
 /** Where to start: an end of the log, an offset, or the first record at or after a time. */
 export type StartPosition =

@@ -7,14 +7,19 @@
  */
 import { Readable } from 'node:stream';
 import { partitionName } from '@relevo/base/ids';
-import type { TopicView, ViewChange } from '../cluster-view.ts';
-import { RelevoError, abortedError, callError, closedError } from '../errors.ts';
+import type { TopicView, ViewChange } from '@relevo/client-connection/cluster-view';
+import {
+  RelevoError,
+  abortedError,
+  callError,
+  closedError,
+} from '@relevo/client-connection/errors';
+import { highWaterMarkOf } from '@relevo/client-connection/options';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import { onAbort, poll } from '@relevo/client-connection/waiting';
 import type { Activity } from '../health/health.ts';
-import { highWaterMarkOf } from '../options.ts';
 import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
-import type { TopicPartition } from '../topic-partition.ts';
-import { onAbort, poll } from '../waiting.ts';
 import {
   checkedEpoch,
   checkedOffset,

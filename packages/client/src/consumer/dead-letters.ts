@@ -1,14 +1,14 @@
 /** Writes records that cannot be processed to another topic, with headers that say where they come from and why. */
 import type { Buffer } from 'node:buffer';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { RelevoError, callError } from '../errors.ts';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { Accumulator } from '../producer/accumulator.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';
 import { RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 
 /** A record for the dead-letter topic: its raw content, its origin, and the error. */
 export interface DeadLetter extends TopicPartition {

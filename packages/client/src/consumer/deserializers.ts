@@ -1,4 +1,4 @@
-import { serializersOf } from '../options.ts';
+import { serializersOf } from '@relevo/client-connection/options';
 import { bytes } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { ReadingOptions } from './consumer-options.ts';

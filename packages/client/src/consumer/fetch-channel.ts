@@ -9,8 +9,8 @@ import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse } from '@relevo/rpc/gen/client/fetch';
-import type { ClientPorts } from '../client-ports.ts';
-import type { Connections } from '../connections.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { Connections } from '@relevo/client-connection/connections';
 import { FetchWindow } from './fetch-window.ts';
 import type { PartitionReader } from './partition-reader.ts';
 

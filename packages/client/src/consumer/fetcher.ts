@@ -12,14 +12,19 @@ import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RpcError, TimerHandle } from '@relevo/base/ports';
 import type { EpochEnd, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
-import type { ClientPorts } from '../client-ports.ts';
-import { whyNoLeader } from '../cluster-view.ts';
-import type { PartitionView } from '../cluster-view.ts';
-import type { Connections } from '../connections.ts';
-import { RelevoError, brokerError, callError, isLoginRefusal } from '../errors.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { whyNoLeader } from '@relevo/client-connection/cluster-view';
+import type { PartitionView } from '@relevo/client-connection/cluster-view';
+import type { Connections } from '@relevo/client-connection/connections';
+import {
+  RelevoError,
+  brokerError,
+  callError,
+  isLoginRefusal,
+} from '@relevo/client-connection/errors';
+import type { Metadata } from '@relevo/client-connection/metadata';
 import type { Figures } from '../figures.ts';
 import { wireIsolation } from '../isolation.ts';
-import type { Metadata } from '../metadata.ts';
 import type { ConsumerSettings } from './consumer-options.ts';
 import { FetchChannel } from './fetch-channel.ts';
 import type { SentFetch } from './fetch-channel.ts';

@@ -1,9 +1,9 @@
 /** What happens to records whose key or value cannot be deserialized. */
 import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
-import { RelevoError } from '../errors.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 import { DeadLetters, lookForDeadLetterTopic } from './dead-letters.ts';
 import type { DeadLetter } from './dead-letters.ts';
 

@@ -23,7 +23,7 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { BatchSlice } from '@relevo/record/validate';
-import { RelevoError } from '../errors.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
 import type { StartPosition } from './consumer-options.ts';
 
 /** How many times a corrupt batch is fetched again before the consumer fails. */

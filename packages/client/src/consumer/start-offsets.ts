@@ -1,7 +1,7 @@
 /** Finds out at which offsets partitions start. Each one starts as soon as its leader has answered. */
 import type { ErrorCode } from '@relevo/base/errors';
-import { callError } from '../errors.ts';
-import type { RelevoError } from '../errors.ts';
+import { callError } from '@relevo/client-connection/errors';
+import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Isolation } from '../isolation.ts';
 import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { LookupDeps, OffsetQuery } from '../offset-lookup.ts';

@@ -1,6 +1,6 @@
 import { Fifo } from '@relevo/base/fifo';
-import { callError } from '../errors.ts';
-import type { RelevoError } from '../errors.ts';
+import { callError } from '@relevo/client-connection/errors';
+import type { RelevoError } from '@relevo/client-connection/errors';
 
 interface Waiter {
   /** Tries to resolve this pending read with fetched records. Returns false if there are none yet. */

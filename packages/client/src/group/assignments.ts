@@ -6,18 +6,23 @@ import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
+import { callError } from '@relevo/client-connection/errors';
+import type { RelevoError } from '@relevo/client-connection/errors';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import {
+  deferred,
+  isDoneBefore,
+  isDoneWithin,
+  sleepUnlessAborted,
+} from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { mayBeEnd } from '../consumer/start-offsets.ts';
-import { callError } from '../errors.ts';
-import type { RelevoError } from '../errors.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
 import { missingTopics, waitProblems } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
-import type { TopicPartition } from '../topic-partition.ts';
-import { deferred, isDoneBefore, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
 import { Callbacks } from './callbacks.ts';
 import { Ownership } from './ownership.ts';
 import { EarlierRecords } from './earlier-records.ts';

@@ -1,6 +1,6 @@
 /** Calls `onAssigned`, `onRevoked` and `onLost` of the application, one after the other. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { callbackError } from '../errors.ts';
+import { callbackError } from '@relevo/client-connection/errors';
 
 export class Callbacks {
   readonly #context = new AsyncLocalStorage<number>();

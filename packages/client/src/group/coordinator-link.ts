@@ -19,14 +19,14 @@ import type {
   MemberRequestRequest,
   MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
-import type { ClientPorts } from '../client-ports.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { Connections } from '@relevo/client-connection/connections';
+import { callError } from '@relevo/client-connection/errors';
+import { deferred } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
+import type { RelevoError } from '@relevo/client-connection/errors';
+import type { Metadata } from '@relevo/client-connection/metadata';
 import type { CloseDeadline } from '../close-deadline.ts';
-import type { Connections } from '../connections.ts';
-import { callError } from '../errors.ts';
-import { deferred } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
-import type { RelevoError } from '../errors.ts';
-import type { Metadata } from '../metadata.ts';
 import { coordinatorIn } from './coordinator.ts';
 import type { Coordinator } from './coordinator.ts';
 

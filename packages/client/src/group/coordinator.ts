@@ -3,7 +3,7 @@
  * metadata knows a new coordinator as soon as it is elected.
  */
 import { GROUPS_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
-import type { ClusterView } from '../cluster-view.ts';
+import type { ClusterView } from '@relevo/client-connection/cluster-view';
 
 export interface Coordinator {
   readonly address: string;

@@ -7,17 +7,17 @@
  * two members never read a partition at the same time (invariant G1).
  */
 import { uuidFromBytes } from '@relevo/base/ids';
+import { RelevoError, abortedError, closedError } from '@relevo/client-connection/errors';
+import { invalid } from '@relevo/client-connection/options';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import { deferred, onAbort } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
 import { checkedEpoch, checkedOffset } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/consumer.ts';
 import { PartitionSet } from '../consumer/partition-set.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import { RelevoError, abortedError, closedError } from '../errors.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
-import { invalid } from '../options.ts';
-import type { TopicPartition } from '../topic-partition.ts';
-import { deferred, onAbort } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
 import { Assignments } from './assignments.ts';
 import type { AssignedPartition, Ownership } from './ownership.ts';
 import { checkOffsets, groupSettings } from './group-options.ts';

@@ -1,5 +1,18 @@
 /** Options of consumers in a group, and their checks. */
-import { RelevoError } from '../errors.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
+import {
+  checkFunction,
+  checkNames,
+  flag,
+  invalid,
+  list,
+  oneOf,
+  text,
+  wholeWithin,
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
+import type { RelevoErrorCode } from '@relevo/client-connection/errors';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import {
   READING_NAMES,
   checkedEpoch,
@@ -11,19 +24,6 @@ import type {
   ReadingOptions,
   StartPosition,
 } from '../consumer/consumer-options.ts';
-import {
-  checkFunction,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  oneOf,
-  text,
-  wholeWithin,
-} from '../options.ts';
-import type { NamesOf } from '../options.ts';
-import type { RelevoErrorCode } from '../errors.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 import type { GroupOffset } from './offsets.ts';
 
 /** Partitions that this consumer got or gave up. */

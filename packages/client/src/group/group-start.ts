@@ -8,11 +8,11 @@
 import { partitionName } from '@relevo/base/ids';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
-import type { ClientPorts } from '../client-ports.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import { callError, isRetriable } from '@relevo/client-connection/errors';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import { poll } from '@relevo/client-connection/waiting';
 import type { PartitionSet } from '../consumer/partition-set.ts';
-import { callError, isRetriable } from '../errors.ts';
-import type { TopicPartition } from '../topic-partition.ts';
-import { poll } from '../waiting.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 
 /** How long to wait for other members to commit their start offsets. Other kinds of clients may never do so. */

@@ -7,11 +7,11 @@ import { MemberState } from '@relevo/client-core/group/member-state';
 import type { GroupPartition, MemberFacts } from '@relevo/client-core/group/member-state';
 import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
-import { RelevoError, brokerError, callError } from '../errors.ts';
-import type { RelevoErrorCode } from '../errors.ts';
+import { RelevoError, brokerError, callError } from '@relevo/client-connection/errors';
+import type { RelevoErrorCode } from '@relevo/client-connection/errors';
+import { deferred, isDoneBefore } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
 import type { Wait } from '../health/activity.ts';
-import { deferred, isDoneBefore } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
 import { CoordinatorLink } from './coordinator-link.ts';
 import type { LinkDeps } from './coordinator-link.ts';
 

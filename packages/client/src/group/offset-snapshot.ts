@@ -4,8 +4,8 @@
  */
 import { committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
-import { RelevoError } from '../errors.ts';
-import { deferred } from '../waiting.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { deferred } from '@relevo/client-connection/waiting';
 import type { Assignments } from './assignments.ts';
 import type { Ownership } from './ownership.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';

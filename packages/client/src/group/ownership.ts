@@ -1,9 +1,9 @@
 /** A partition that belongs to this consumer, from the time it is taken until it is given up or lost. */
 import { setMaxListeners } from 'node:events';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import { deferred } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import type { TopicPartition } from '../topic-partition.ts';
-import { deferred } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
 import type { OffsetRange } from './earlier-records.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { Progress } from './progress.ts';

@@ -3,8 +3,8 @@
  * the committed offset never passes one that is not finished.
  */
 import { Fifo } from '@relevo/base/fifo';
-import { deferred } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
+import { deferred } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
 
 /** The processing state of one consumed record, or of several consecutive ones. */
 export interface OpenRecords {

@@ -1,7 +1,9 @@
 /** Options of `run`, and their checks. */
+import { RelevoError } from '@relevo/client-connection/errors';
+import { checkNames, invalid, oneOf, wholeWithin } from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
-import { RelevoError } from '../errors.ts';
 import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
 import type {
   HandlerContext,
@@ -9,8 +11,6 @@ import type {
   Ordering,
   RetryOptions,
 } from '../handlers/handling-options.ts';
-import { checkNames, invalid, oneOf, wholeWithin } from '../options.ts';
-import type { NamesOf } from '../options.ts';
 
 /** The options of `run` for group consumers and processors, apart from the handler. */
 export interface GroupHandlingOptions extends HandlingOptions {

@@ -3,8 +3,8 @@
  * samples the records in progress every few seconds, which is cheaper than a timer per record.
  */
 import type { Ports } from '@relevo/base/ports';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { HandlerTrouble } from '../handlers/handler-state.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 import type { Ownership } from './ownership.ts';
 
 /** A record or batch that the application is processing, in a handler or a for-await loop. */

@@ -1,5 +1,5 @@
 /** Types that describe, for health checks, how the application's processing of records is going. */
-import type { TopicPartition } from '../topic-partition.ts';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 
 export interface HandlerState {
   /** How many handlers and for-await loops are processing a record right now. */

@@ -1,6 +1,6 @@
 /** The options of `run` that groups, queues and processors share, and their checks. */
-import { DAY_MS, checkNames, wholeWithin } from '../options.ts';
-import type { NamesOf } from '../options.ts';
+import { DAY_MS, checkNames, wholeWithin } from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
 
 /** The second argument of a handler. */
 export interface HandlerContext {

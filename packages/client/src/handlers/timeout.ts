@@ -1,6 +1,6 @@
 import type { TimerHandle, Timers } from '@relevo/base/ports';
-import { RelevoError } from '../errors.ts';
-import { deferred, onAbort } from '../waiting.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { deferred, onAbort } from '@relevo/client-connection/waiting';
 import type { HandlerContext } from './handling-options.ts';
 
 interface TimeLimit {

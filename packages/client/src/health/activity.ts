@@ -1,7 +1,7 @@
 /** Works out a consumer's state for health checks. It runs only on request, so it does not slow down consuming. */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { ClusterView } from '../cluster-view.ts';
+import type { ClusterView } from '@relevo/client-connection/cluster-view';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
 import type { Activity, HealthProblem } from './health.ts';

@@ -5,9 +5,9 @@
  * hanging handler is excused during a cluster outage, because it may just be waiting for a send.
  */
 import type { Clock } from '@relevo/base/ports';
-import type { Metadata } from '../metadata.ts';
+import type { Metadata } from '@relevo/client-connection/metadata';
+import { checkNames, within } from '@relevo/client-connection/options';
 import type { OpenReaders } from '../open-readers.ts';
-import { checkNames, within } from '../options.ts';
 import type { Producers } from '../producer/producers.ts';
 import type { Shutdown } from '../shutdown.ts';
 import type { Activity, Health, HealthOptions, HealthProblem, PartHealth } from './health.ts';

@@ -4,9 +4,9 @@
  * are paused, so the input records need not be processed again.
  */
 import type { Ports, TimerHandle } from '@relevo/base/ports';
+import { deferred } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
 import type { TransactionRequest, Transactor } from '../transactions/transactor.ts';
-import { deferred } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
 
 /** If handlers block the event loop for this fraction of the transaction timeout, they pause until the commit. */
 const STARVED_PART = 1 / 4;

@@ -1,5 +1,5 @@
 /** Lets libraries such as streams create a `TransactionalMember`, even if they bundle their own copy of the SDK. */
-import { invalid } from '../options.ts';
+import { invalid } from '@relevo/client-connection/options';
 import type { TransactionalMember, TransactionalMemberOptions } from './transactional-member.ts';
 
 type MemberFactory = (options: TransactionalMemberOptions) => TransactionalMember;

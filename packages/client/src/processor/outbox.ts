@@ -1,5 +1,5 @@
 /** The outputs of one input partition that wait for their transaction. */
-import type { RelevoError } from '../errors.ts';
+import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Outputs } from './transform.ts';
 
 interface Waiting {

@@ -1,9 +1,9 @@
 /** A partition assigned to a `TransactionalMember`. Its fetched records are read synchronously, one by one. */
 import type { RecordView } from '@relevo/record/records';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { PartitionSet } from '../consumer/partition-set.ts';
 import type { Ownership } from '../group/ownership.ts';
 import type { OwnOffset } from '../group/offsets.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 
 export interface OwnedPartition extends TopicPartition {
   /** False while the partition is being revoked, and once it is lost. */

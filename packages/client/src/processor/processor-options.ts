@@ -1,5 +1,7 @@
 /** Options of a processor, and their checks. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { checkFunction, checkNames, invalid, wholeWithin } from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
 import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { groupSettings } from '../group/group-options.ts';
@@ -8,8 +10,6 @@ import { GROUP_HANDLING_NAMES, runSettings } from '../group/run-options.ts';
 import type { GroupHandlingOptions } from '../group/run-options.ts';
 import { checkHandling } from '../handlers/handling-options.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
-import { checkFunction, checkNames, invalid, wholeWithin } from '../options.ts';
-import type { NamesOf } from '../options.ts';
 import type { ProducerOptions, ProducerRecord } from '../producer/producer-options.ts';
 import { checkedTransactionTimeout } from '../transactions/transaction-options.ts';
 import { PROCESSOR_GROUP_LENGTH_MAX } from './processor-id.ts';

@@ -1,9 +1,9 @@
 /** Turns one input record of a processor into its outputs, or into a dead letter. It writes nothing. */
 import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
+import { RelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import { deadLetterRecord } from '../consumer/dead-letters.ts';
-import { RelevoError } from '../errors.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';

@@ -7,10 +7,10 @@ import type { ProducerId } from '@relevo/base/ids';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
-import type { Connections } from '../connections.ts';
-import { RelevoError, callError } from '../errors.ts';
-import type { Metadata } from '../metadata.ts';
-import type { SeenStarts } from '../seen-starts.ts';
+import type { Connections } from '@relevo/client-connection/connections';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
+import type { Metadata } from '@relevo/client-connection/metadata';
+import type { SeenStarts } from '@relevo/client-connection/seen-starts';
 
 /** How long to wait for a producer id before asking another broker. It is short, as no batch can be sent yet. */
 const ATTEMPT_MS = 1_000;

@@ -2,8 +2,8 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Clock, Logger, Random } from '@relevo/base/ports';
 import { murmur2, murmur2OfAscii, partitionForHash } from '@relevo/record/murmur2';
-import type { TopicView } from '../cluster-view.ts';
-import { RelevoError } from '../errors.ts';
+import type { TopicView } from '@relevo/client-connection/cluster-view';
+import { RelevoError } from '@relevo/client-connection/errors';
 
 /** A record's explicit partition number, or the custom partitioner that picks one. */
 export interface PartitionChoice {

@@ -7,11 +7,16 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
 import { SCHEMA_ID_HEADERS, frameHead, framed } from '@relevo/schema/framing';
-import type { TopicView } from '../cluster-view.ts';
-import { RelevoError } from '../errors.ts';
-import { foreignNameHint } from '../foreign-names.ts';
-import { invalid, serializersOf, unknownName, wholeWithin } from '../options.ts';
-import type { NamesOf } from '../options.ts';
+import type { TopicView } from '@relevo/client-connection/cluster-view';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { foreignNameHint } from '@relevo/client-connection/foreign-names';
+import {
+  invalid,
+  serializersOf,
+  unknownName,
+  wholeWithin,
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
 import { inputFor, warnOfConversion } from '../schemas/forwarding.ts';
 import type { Readings } from '../schemas/forwarding.ts';
 import { canonicalKeyOf } from '../schemas/keys.ts';

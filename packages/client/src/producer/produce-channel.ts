@@ -10,11 +10,11 @@ import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { Attempt } from '@relevo/client-core/partition-producer';
-import type { ClientPorts } from '../client-ports.ts';
-import type { Connections } from '../connections.ts';
-import { isLoginRefusal } from '../errors.ts';
-import { deferred, isDoneWithin } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { Connections } from '@relevo/client-connection/connections';
+import { isLoginRefusal } from '@relevo/client-connection/errors';
+import { deferred, isDoneWithin } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
 import type { ProducerBatch } from './producer-batch.ts';
 
 /** If a produce response takes this long, the metadata is refreshed, in case the leader has changed. */

@@ -14,7 +14,7 @@ import { RecordCursor, decodeRecords, recordsSection } from '@relevo/record/reco
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
-import type { RelevoError } from '../errors.ts';
+import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Delivery, Receipt } from './producer-options.ts';
 import type { Share } from './share.ts';
 

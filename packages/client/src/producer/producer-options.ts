@@ -1,9 +1,17 @@
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
-import { RelevoError } from '../errors.ts';
-import { DAY_MS, checkFunction, checkNames, flag, oneOf, wholeWithin, within } from '../options.ts';
-import type { NamesOf } from '../options.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
+import {
+  DAY_MS,
+  checkFunction,
+  checkNames,
+  flag,
+  oneOf,
+  wholeWithin,
+  within,
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
 import type { Serializer } from '../serializers.ts';
 
 export type HeaderValue = string | Uint8Array | null;

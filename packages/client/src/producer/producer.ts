@@ -1,13 +1,18 @@
 /** The producer that applications use. It checks and serializes records; the accumulator batches and sends them. */
 import type { Writable } from 'node:stream';
-import { RelevoError, abortedError, callError, closedError } from '../errors.ts';
-import { checkNames, highWaterMarkOf } from '../options.ts';
+import {
+  RelevoError,
+  abortedError,
+  callError,
+  closedError,
+} from '@relevo/client-connection/errors';
+import { checkNames, highWaterMarkOf } from '@relevo/client-connection/options';
+import { onAbort } from '@relevo/client-connection/waiting';
 import { declareSchedule } from '../schedules.ts';
 import type { ScheduleOptions } from '../schedules.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
 import { TransactionCalls } from '../transactions/transaction-calls.ts';
 import type { Transaction, TransactionOptions } from '../transactions/transaction-options.ts';
-import { onAbort } from '../waiting.ts';
 import { Accumulator } from './accumulator.ts';
 import type { AccumulatorDeps } from './accumulator.ts';
 import { CoarseClock } from './coarse-clock.ts';

@@ -7,7 +7,7 @@
  * numbers. The next record wakes it.
  */
 import type { TimerHandle } from '@relevo/base/ports';
-import type { ClientPorts } from '../client-ports.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { Accumulator } from './accumulator.ts';
 import type { AccumulatorDeps, AccumulatorEvents } from './accumulator.ts';
 import { DEFAULT_SETTINGS } from './producer-options.ts';

@@ -1,6 +1,6 @@
 /** A `Writable` for records, so that `pipeline` can end in a topic. */
 import { Writable } from 'node:stream';
-import type { RelevoError } from '../errors.ts';
+import type { RelevoError } from '@relevo/client-connection/errors';
 import type { ProducerRecord, Receipt } from './producer-options.ts';
 
 interface Sender<Key, Value> {

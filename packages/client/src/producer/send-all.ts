@@ -1,6 +1,6 @@
 /** The common outcome of several records that were sent with one call. */
 import { assert } from '@relevo/base/assert';
-import { RelevoError, callError } from '../errors.ts';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { SendHandle } from './producer-batch.ts';
 import type { Receipt } from './producer-options.ts';
 

@@ -1,5 +1,5 @@
 /** One producer's part of an accumulator that several producers share. A batch can hold records of many producers. */
-import type { Deferred } from '../waiting.ts';
+import type { Deferred } from '@relevo/client-connection/waiting';
 
 interface Batch {
   onSettled(listener: () => void): void;

@@ -3,8 +3,8 @@
  * It logs nothing while the whole cluster is unreachable, which the client reports separately.
  */
 import type { TimerHandle } from '@relevo/base/ports';
-import type { ClientPorts } from '../client-ports.ts';
-import type { StatusKeeper } from '../connection-status.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { StatusKeeper } from '@relevo/client-connection/connection-status';
 import type { PartitionWriter } from './partition-writer.ts';
 
 const LOOK_MS = 1_000;

@@ -3,8 +3,8 @@
  * They keep their order: first they wait in the queue of their topic, then in the queue for memory.
  */
 import { Fifo } from '@relevo/base/fifo';
-import type { TopicView } from '../cluster-view.ts';
-import { RelevoError, callError } from '../errors.ts';
+import type { TopicView } from '@relevo/client-connection/cluster-view';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { Registry } from '../schemas/registry.ts';
 import type { Topic } from '../schemas/topic.ts';
 import { roughSize } from './prepared-record.ts';

@@ -4,13 +4,13 @@ import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { WorkSession } from '@relevo/client-core/work/work-session';
 import type { PartitionLeader, SessionDeps } from '@relevo/client-core/work/work-session';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
-import { callError } from '../errors.ts';
-import type { RelevoError } from '../errors.ts';
+import { callError } from '@relevo/client-connection/errors';
+import type { RelevoError } from '@relevo/client-connection/errors';
+import type { Metadata } from '@relevo/client-connection/metadata';
+import { isDoneBefore } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
-import type { Metadata } from '../metadata.ts';
 import { Turns } from '../turns.ts';
-import { isDoneBefore } from '../waiting.ts';
 import { Prefetch } from './prefetch.ts';
 import type { WorkerSettings } from './queue-options.ts';
 

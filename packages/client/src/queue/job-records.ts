@@ -1,13 +1,13 @@
 /** Reads the records of queue jobs directly from their topics, for `admin.queues.peek` and `redrive`. */
 import type { TopicHistory } from '@relevo/domain/timeline';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { bounded, deferred } from '@relevo/client-connection/waiting';
 import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
 import { Consumer } from '../consumer/consumer.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
-import { RelevoError } from '../errors.ts';
 import { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Isolation } from '../isolation.ts';
-import { bounded, deferred } from '../waiting.ts';
 import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
 
 /** The default timeout, the same as for other admin calls. */

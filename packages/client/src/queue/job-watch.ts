@@ -2,10 +2,10 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { SlowRecords } from '../group/slow-records.ts';
 import type { BusyRecords } from '../group/slow-records.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 
 type WatchPorts = Pick<Ports, 'clock' | 'timers' | 'logger'>;
 

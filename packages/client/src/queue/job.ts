@@ -10,10 +10,10 @@ import {
   JOB_ERROR_LENGTH_MAX,
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/domain/queue-headers';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { checkNames, invalid } from '@relevo/client-connection/options';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
-import { RelevoError } from '../errors.ts';
-import { checkNames, invalid } from '../options.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 
 /** A result or progress, up to 16 KiB. Bytes are stored as they are, strings as UTF-8, and other values as JSON. */

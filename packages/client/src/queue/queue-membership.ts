@@ -8,12 +8,12 @@ import type {
   JoinQueueResponse,
   QueueSubscription,
 } from '@relevo/rpc/gen/client/queues';
-import { callError, isRetriable } from '../errors.ts';
-import type { RelevoError } from '../errors.ts';
+import { callError, isRetriable } from '@relevo/client-connection/errors';
+import type { RelevoError } from '@relevo/client-connection/errors';
+import { deferred, isDoneBefore } from '@relevo/client-connection/waiting';
+import type { Deferred } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
-import { deferred, isDoneBefore } from '../waiting.ts';
-import type { Deferred } from '../waiting.ts';
 
 /** The broker sends a message every second. After this long without one, another broker is tried. */
 const SILENCE_MS = 5_000;

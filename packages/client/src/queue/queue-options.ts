@@ -1,11 +1,7 @@
 /** Options of a worker, and their checks. */
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
-import type { ReadingOptions } from '../consumer/consumer-options.ts';
-import type { RelevoError } from '../errors.ts';
-import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
-import type { HandlerContext, HandlingOptions } from '../handlers/handling-options.ts';
-import type { Isolation } from '../isolation.ts';
+import type { RelevoError } from '@relevo/client-connection/errors';
 import {
   DAY_MS,
   checkFunction,
@@ -17,8 +13,12 @@ import {
   oneOf,
   text,
   wholeWithin,
-} from '../options.ts';
-import type { NamesOf } from '../options.ts';
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
+import type { ReadingOptions } from '../consumer/consumer-options.ts';
+import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
+import type { HandlerContext, HandlingOptions } from '../handlers/handling-options.ts';
+import type { Isolation } from '../isolation.ts';
 import type { Job } from './job.ts';
 
 /** Settings for all workers of a queue, stored in the cluster when a worker joins. Omitted ones stay as they are. */

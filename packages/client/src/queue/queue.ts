@@ -4,10 +4,18 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
+import {
+  RelevoError,
+  abortedError,
+  callError,
+  callbackError,
+  closedError,
+} from '@relevo/client-connection/errors';
+import { DAY_MS, checkNames, within } from '@relevo/client-connection/options';
+import { deferred, isDoneBefore, onAbort } from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
-import { RelevoError, abortedError, callError, callbackError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
@@ -15,11 +23,9 @@ import { withTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
-import { DAY_MS, checkNames, within } from '../options.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
-import { deferred, isDoneBefore, onAbort } from '../waiting.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
 import { JobWatch } from './job-watch.ts';

@@ -1,8 +1,8 @@
 /** Arguments and results of `admin.queues`. */
 import type { Buffer } from 'node:buffer';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 
 export interface DescribedQueue {
   readonly group: string;

@@ -6,15 +6,22 @@ import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
+import { RelevoError } from '@relevo/client-connection/errors';
+import {
+  checkFunction,
+  flag,
+  invalid,
+  list,
+  text,
+  wholeWithin,
+} from '@relevo/client-connection/options';
+import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import { checkCall, checkConfig, configMap } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { RelevoError } from '../errors.ts';
 import { checkGroup, checkReset } from '../groups-admin-options.ts';
 import type { OffsetReset } from '../groups-admin-options.ts';
 import { GroupsAdmin } from '../groups-admin.ts';
 import type { Call, ListedGroups, ResetOffset } from '../groups-admin.ts';
-import { checkFunction, flag, invalid, list, text, wholeWithin } from '../options.ts';
-import { sleepUnlessAborted } from '../waiting.ts';
 import { bufferOf } from './job.ts';
 import { TIMEOUT_MS, withRecords } from './job-records.ts';
 import type { RecordsDeps } from './job-records.ts';

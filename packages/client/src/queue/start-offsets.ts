@@ -1,6 +1,6 @@
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
+import { poll } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
-import { poll } from '../waiting.ts';
 import { TIMEOUT_MS } from './job-records.ts';
 import type { WorkerSettings } from './queue-options.ts';
 

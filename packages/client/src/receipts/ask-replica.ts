@@ -5,10 +5,10 @@ import { RpcError } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { AdminService, CopyState, receiptFinding } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptFinding, VerifyReceiptsResponse } from '@relevo/rpc/gen/client/admin';
-import type { ClientPorts } from '../client-ports.ts';
-import type { Connections } from '../connections.ts';
-import { abortedError } from '../errors.ts';
-import { deferred, onAbort, sleepUnlessAborted } from '../waiting.ts';
+import type { ClientPorts } from '@relevo/client-connection/client-ports';
+import type { Connections } from '@relevo/client-connection/connections';
+import { abortedError } from '@relevo/client-connection/errors';
+import { deferred, onAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 
 export interface Asking {
   readonly ports: ClientPorts;

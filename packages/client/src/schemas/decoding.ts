@@ -6,7 +6,7 @@ import type { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { Finding, Payload, SchemaSource } from '@relevo/schema/schema';
 import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
-import { RelevoError } from '../errors.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
 import { SchemaPending } from './registry.ts';
 import type { Registry } from './registry.ts';
 import { TOMBSTONE_HINT } from './topic.ts';

@@ -4,13 +4,13 @@ import * as wire from '@relevo/rpc/gen/client/schemas';
 import { isDerived, versionOfDefinition } from '@relevo/schema/json/derived/versions';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import type { SchemaType } from '@relevo/schema/schema';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { flag, invalid, list, oneOf, text, wholeWithin } from '@relevo/client-connection/options';
 import { explainOldBroker } from '../admin-calls.ts';
 import type { AdminCalls } from '../admin-calls.ts';
 import { checkCall, checkTopic } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { RelevoError } from '../errors.ts';
 import type { Call } from '../groups-admin.ts';
-import { flag, invalid, list, oneOf, text, wholeWithin } from '../options.ts';
 
 export type SubjectSummary = wire.SubjectSummary;
 export type SubjectVersion = wire.SubjectVersion;

@@ -1,14 +1,14 @@
 /** Replaces `defineTopic` results in options with topic names, which the rest of the SDK works with. */
 import { assert } from '@relevo/base/assert';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { invalid } from '@relevo/client-connection/options';
 import type { NewTopic, TopicConfig } from '../admin-options.ts';
 import type {
   ConsumedRecord,
   ConsumerOptions,
   PartitionStart,
 } from '../consumer/consumer-options.ts';
-import { RelevoError } from '../errors.ts';
 import type { GroupConsumerOptions } from '../group/group-options.ts';
-import { invalid } from '../options.ts';
 import type {
   ProcessorContext,
   ProcessorOptions,

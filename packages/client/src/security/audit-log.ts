@@ -2,9 +2,9 @@
 import { sleep } from '@relevo/base/sleep';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { checkNames, flag, within } from '@relevo/client-connection/options';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { RelevoError } from '../errors.ts';
-import { checkNames, flag, within } from '../options.ts';
 import { readRange } from '../queue/job-records.ts';
 import type { RecordsDeps } from '../queue/job-records.ts';
 

@@ -1,7 +1,7 @@
 /** The `tls` and `sasl` options, modelled on those of KafkaJS. Error messages never show their secrets. */
 import type { ConnectionOptions } from 'node:tls';
-import { RelevoError } from '../errors.ts';
-import { checkNames, oneOf } from '../options.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { checkNames, oneOf } from '@relevo/client-connection/options';
 
 export type SaslOptions = (
   | {

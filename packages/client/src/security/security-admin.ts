@@ -14,10 +14,10 @@ import type {
   DescribeSecurityRequest,
   DescribeSecurityResponse,
 } from '@relevo/rpc/gen/client/security';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { checkNames, flag, list, text, within } from '@relevo/client-connection/options';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { RelevoError } from '../errors.ts';
 import type { ControllerCalls } from '../moves-admin.ts';
-import { checkNames, flag, list, text, within } from '../options.ts';
 import { readAudit } from './audit-log.ts';
 import type { AuditDeps, AuditQuery } from './audit-log.ts';
 import { suggestFrom } from './suggestions.ts';

@@ -2,9 +2,9 @@
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import { validateMqttRule } from '@relevo/domain/mqtt-rules';
-import { RelevoError } from '../errors.ts';
-import { checkNames, flag, invalid, list, oneOf, text } from '../options.ts';
-import type { NamesOf } from '../options.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
+import { checkNames, flag, invalid, list, oneOf, text } from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
 
 /** One name or several. `*` is all, and `orders.*` all that begin with `orders.`. */
 type Names = string | readonly string[];

@@ -16,7 +16,7 @@ import {
 } from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanOptions } from '@opentelemetry/api';
 import { messageOf } from '@relevo/base/errors';
-import { RelevoError } from '../errors.ts';
+import { RelevoError } from '@relevo/client-connection/errors';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { SendHandle } from '../producer/producer-batch.ts';
 import { contextIn, withContext, withoutContext } from './trace-headers.ts';

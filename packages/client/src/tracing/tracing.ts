@@ -1,6 +1,6 @@
 /** The client's tracing interface. It uses no OpenTelemetry types, so applications need not install them. */
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { PreparedRecord, RecordTracing } from '../producer/prepared-record.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 
 /** A consumed record, or a job. */
 export interface TracedRecord extends TopicPartition {

@@ -2,10 +2,10 @@
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import { RelevoError, callError, closedError, isRetriable } from '../errors.ts';
+import { RelevoError, callError, closedError, isRetriable } from '@relevo/client-connection/errors';
+import { deferred, onAbort } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import { coordinatorIn } from '../group/coordinator.ts';
-import { deferred, onAbort } from '../waiting.ts';
 
 export interface CoordinatorCall<Request, Response> {
   /** Names the operation in error messages, such as `committing offsets of group "billing"`. */

@@ -4,11 +4,11 @@
  *   open --the function has finished--> draining --all writes have succeeded--> complete
  *   open, draining --a write fails | timeout | a record is added while draining--> failed
  */
-import { RelevoError, callError } from '../errors.ts';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { deferred } from '@relevo/client-connection/waiting';
 import type { Accumulator } from '../producer/accumulator.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { SendHandle } from '../producer/producer-batch.ts';
-import { deferred } from '../waiting.ts';
 
 export class OpenTransaction {
   /** The number of this attempt, starting at 1. */

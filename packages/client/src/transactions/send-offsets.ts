@@ -5,7 +5,7 @@ import type {
   CommitInTransactionRequest,
   CommitOffsetsResponse,
 } from '@relevo/rpc/gen/client/groups';
-import { RelevoError, brokerError, callError } from '../errors.ts';
+import { RelevoError, brokerError, callError } from '@relevo/client-connection/errors';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import { isFenced, isGone } from '../group/offsets.ts';

@@ -4,11 +4,11 @@ import type {
   PartitionProducer,
   TransactionDescription,
 } from '@relevo/rpc/gen/client/transactions';
+import type { AnyBroker, AnyBrokerCall } from '@relevo/client-connection/any-broker';
+import { list, oneOf, text, wholeWithin } from '@relevo/client-connection/options';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { checkCall } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
-import type { AnyBroker, AnyBrokerCall } from '../any-broker.ts';
-import { list, oneOf, text, wholeWithin } from '../options.ts';
-import type { TopicPartition } from '../topic-partition.ts';
 import { checkedTransactionalId } from './transaction-options.ts';
 
 export const TRANSACTION_STATES = [

@@ -1,6 +1,6 @@
 /** Implements `producer.transaction`: validates its arguments, and builds the `tx` object for its callback. */
 import { uuidFromBytes } from '@relevo/base/ids';
-import { RelevoError, callError } from '../errors.ts';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import type { AnyRecord, PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';

@@ -1,8 +1,15 @@
 /** The public types of `producer.transaction`, and the validation of its options. */
 import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
+import {
+  DAY_MS,
+  checkMethods,
+  checkNames,
+  invalid,
+  text,
+  wholeWithin,
+} from '@relevo/client-connection/options';
+import type { NamesOf } from '@relevo/client-connection/options';
 import type { GroupConsumer } from '../group/group-consumer.ts';
-import { DAY_MS, checkMethods, checkNames, invalid, text, wholeWithin } from '../options.ts';
-import type { NamesOf } from '../options.ts';
 import type { ProducerRecord, Receipt } from '../producer/producer-options.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
 

@@ -18,7 +18,7 @@ import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
-import { RelevoError, callError } from '../errors.ts';
+import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { ProducerSettings } from '../producer/producer-options.ts';
 import { callCoordinator } from './coordinator-call.ts';
