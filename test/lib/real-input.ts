@@ -14,7 +14,7 @@ export interface InputFile {
 
 /** Real logs if they are available, otherwise generated ones with difficult lines. */
 export function realInput(): InputFile[] {
-  if (LOGHUB === '') return [madeInput('made-1', 1), madeInput('made-2', 2)];
+  if (LOGHUB === '') return [madeInput('made-1.log', 1), madeInput('made-2.log', 2)];
   return readdirSync(LOGHUB)
     .filter((name) => name.endsWith('.log'))
     .map((name) => inputFile(name, readFileSync(join(LOGHUB, name))));
