@@ -63,7 +63,7 @@ function isOfLibrary(type: Type): boolean {
   return isType && symbol.declarations.some(({ path }) => !isOurs(path));
 }
 
-const isOurs = (path: string): boolean => /\/packages\/\w+\/src\//.test(path);
+const isOurs = (path: string): boolean => /\/packages\/[\w-]+\/src\//.test(path);
 
 function partsOf(checker: Checker, type: Type): (readonly [string, Type | undefined])[] {
   const optional = (symbol: TypeSymbol): string =>
