@@ -60,7 +60,8 @@ async function startJobs(topic: string) {
   onTestFinished(() => workers.forEach(({ program }) => program.signal('SIGKILL')));
   const jobs = (verb: string, among = lines): string[] =>
     among
-      .flatMap((line) => (line.startsWith(verb) ? [line.split(' ')[1]] : ([] as string[])))
+      .filter((line) => line.startsWith(verb))
+      .map((line) => line.split(' ')[1] ?? '')
       .toSorted();
   await until(
     'the workers',

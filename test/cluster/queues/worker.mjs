@@ -13,10 +13,10 @@ await relevo.queue({ group: topic, topics: [topic] }).run({
   timeoutMs: 180_000,
   by: topic.endsWith('ordered') ? 'key' : 'none',
   handler: async ({ value, signal }) => {
-    say(`started ${value}`);
+    say(`started ${String(value)}`);
     await setTimeout(Number(ms), undefined, { signal });
     await mayEnd;
     signal.throwIfAborted();
-    say(`finished ${value}`);
+    say(`finished ${String(value)}`);
   },
 });

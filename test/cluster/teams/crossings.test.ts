@@ -15,7 +15,6 @@ import { PERSISTENT } from '../../lib/mqtt-inbox.ts';
 import {
   BY_RECORD_NAME,
   CONTEXT,
-  DEAD_LETTERS,
   avro,
   cutValue,
   letterHeaders,

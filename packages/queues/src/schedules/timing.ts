@@ -16,6 +16,8 @@ import { CronDate, CronPattern } from 'croner';
 const DAY_MS = 86_400_000;
 const [EVERY_MIN_MS, EVERY_MAX_MS] = [1_000, 366 * DAY_MS];
 const CRON_LENGTH_MAX = 200;
+// oxlint-disable no-restricted-globals -- `Date` only converts given times here, and never reads the clock
+
 /** Croner searches up to the year 9999, so this time stands for "never". */
 const NEVER_MS = Date.UTC(10_000, 0);
 /** The calendar repeats every 28 years, so a search from this time quickly shows whether an expression ever matches. */
