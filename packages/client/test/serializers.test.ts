@@ -67,6 +67,7 @@ test('the package exports what users need, and what was released', () => {
     'defineTopic',
     'serializers',
     'stringHeaders',
+    'tickOf',
   ]);
 });
 
