@@ -129,6 +129,7 @@ test.each(['v1', 'v1alpha'])('reflection %s lists and describes the services', (
     expect(Object.keys(definition['relevo.client.v1.Produce'] ?? {})).toStrictEqual([
       'Stream',
       'Send',
+      'SendOnce',
       'InitProducerId',
     ]);
     expect(definition).toHaveProperty(['relevo.client.v1.ProduceRequest']);
