@@ -181,7 +181,7 @@ const FULL: readonly Job[] = [
   tests('kafka-tools-mqtt', [60, 1.8], 'interop test/interop/{java-shares,kafka-tools,mqtt/}', { needs: [...CLIENTS, 'micromamba'] }),
 
   withFreshSeeds(tests('long-models', [220, 0.8], 'long packages/{client,controller,log,quorum,replicas,schema}', { covers: [] })),
-  withFreshSeeds(tests('long-simulations', [100, 0.8], 'long packages/simulation', { covers: [] })),
+  withFreshSeeds(tests('long-simulations', [290, 1], 'long packages/simulation', { covers: [] })),
   tests('long-commands', [260, 0.5], 'long packages/cli/'),
   tests('long-examples', [105, 0.6], 'long packages/examples', { covers: [...BROKERS, ...EXAMPLES] }),
   tests('long-application-guides', [200, 0.5], 'long test/guides/{applications,streams}'),
