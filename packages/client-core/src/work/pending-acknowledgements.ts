@@ -10,19 +10,23 @@ export interface Entry {
   readonly job: HeldJob;
   readonly action: JobAction;
   done: OnOutcome | undefined;
-  /** Set if the acknowledgement was sent before, and may have taken effect. */
-  isInDoubt?: boolean;
+  /** Set if the acknowledgement was sent before, and may have taken effect: why that was not confirmed. */
+  whyInDoubt?: string;
   /** Set after the first failure that a change of leader can cause: the monotonic time when retries end. */
   retryEndMs?: number;
 }
 
 /** Reports the outcome of an acknowledgement, unless that was done before. */
 export function settle(entry: Entry, failure: JobFailure | undefined): void {
-  const { done, isInDoubt, action } = entry;
+  const { done, whyInDoubt, action } = entry;
   entry.done = undefined;
   // A repeated accept or reject may be refused only because its first copy has finished the job.
-  const isUnknown = failure !== undefined && isInDoubt === true && action.case !== 'renew';
-  done?.(isUnknown ? { code: 'REQUEST_TIMED_OUT', message: failure.message } : failure);
+  const isUnknown = failure !== undefined && whyInDoubt !== undefined && action.case !== 'renew';
+  done?.(
+    isUnknown
+      ? { code: 'REQUEST_TIMED_OUT', message: `${whyInDoubt}; then: ${failure.message}` }
+      : failure,
+  );
 }
 
 /** Whether an action may be sent twice. The others return the job, so a copy could hit its next delivery. */
@@ -99,7 +103,10 @@ export class PendingAcknowledgements {
       }
       this.#sent.delete(id);
       this.#withdrawn.set(id, range);
-      for (const entry of range) entries.push(Object.assign(entry, { isInDoubt: true }));
+      for (const entry of range) {
+        entry.whyInDoubt ??= 'its partition got a new leader';
+        entries.push(entry);
+      }
     }
     this.retryThrottled();
     const unsent = this.#unsent.filter(([{ job }]) => hasMoved(job)).flat();
@@ -146,7 +153,7 @@ export class PendingAcknowledgements {
       : code === 'NOT_LEADER_OR_FOLLOWER' || code === 'LEADER_NOT_AVAILABLE';
     if (!mayWork || nowMs >= (range[0].retryEndMs ??= nowMs + this.retryForMs))
       return this.#settle(range, failure);
-    if (isUnknown) for (const entry of range) entry.isInDoubt = true;
+    if (isUnknown) for (const entry of range) entry.whyInDoubt ??= failure.message;
     this.#throttled.push(range);
   }
 
