@@ -12,22 +12,24 @@ export interface InputFile {
   readonly lines: readonly Buffer[];
 }
 
-/** Real logs if they are available, otherwise generated ones with difficult lines. */
-export function realInput(): InputFile[] {
-  if (LOGHUB === '') return [madeInput('made-1.log', 1), madeInput('made-2.log', 2)];
+/** Real logs if they are available, otherwise generated ones with difficult lines. `isText` leaves out invalid UTF-8. */
+export function realInput({ isText = false } = {}): InputFile[] {
+  if (LOGHUB === '')
+    return [madeInput('made-1.log', 1, isText), madeInput('made-2.log', 2, isText)];
   return readdirSync(LOGHUB)
     .filter((name) => name.endsWith('.log'))
     .map((name) => inputFile(name, readFileSync(join(LOGHUB, name))));
 }
 
 /** Empty lines, CRLF, invalid UTF-8, long lines, repeated lines, and no LF at the end. */
-function madeInput(name: string, seed: number): InputFile {
+function madeInput(name: string, seed: number, isText: boolean): InputFile {
   const parts: Buffer[] = [];
   for (let i = 0; i < 2000; i++) {
     const kind = (i * 7 + seed) % 11;
     if (kind === 0) parts.push(Buffer.from('\n'));
     else if (kind === 1) parts.push(Buffer.from('the same line\r\n'));
-    else if (kind === 2) parts.push(Buffer.from([0xff, 0xfe, 0x00, (i & 0x7f) | 0x80, 0x0a]));
+    else if (kind === 2 && !isText)
+      parts.push(Buffer.from([0xff, 0xfe, 0x00, (i & 0x7f) | 0x80, 0x0a]));
     else if (kind === 3) parts.push(Buffer.from(`${'long '.repeat(2000)}${i}\n`));
     else parts.push(Buffer.from(`081109 203615 ${i} INFO dfs.DataNode: größe ${seed}\n`));
   }

@@ -28,7 +28,10 @@ describe.skipIf('missing' in HDFS)('the HDFS sink', () => {
   });
 
   test('logs go from rotating files to HDFS, byte for byte', async () => {
-    const logs = realInput().map((log) => ({ ...log, path: join(stage.directory, log.name) }));
+    const logs = realInput({ isText: true }).map((log) => ({
+      ...log,
+      path: join(stage.directory, log.name),
+    }));
     const source = {
       kind: 'files',
       paths: '*.log',
