@@ -17,7 +17,7 @@
         if (nextMs <= untilMs)
       wrong: |-
         if (false)
-  caughtBy: { scenario: schedules, seed: 1 }
+  caughtBy: { scenario: schedules, seed: 2 }
   says: lost-tick
 
 - name: cron-repeats-in-autumn
@@ -39,8 +39,8 @@
         if (offset >= end) return false;
       wrong: |-
         return false;
-  caughtBy: { scenario: schedules, seed: 1 }
-  says: duplicate-tick
+  caughtBy: { scenario: schedules, seed: 7 }
+  says: I2
 
 - name: tick-planned-anew
   why: A new coordinator sends a pending tick with another producer id than the old one.
