@@ -3,6 +3,7 @@ import { writeFailedLogs } from '#compiled/directory/failed-logs';
 import { acceptLoss } from '#compiled/tools/accept-loss';
 import { describe, expect, test } from 'vitest';
 import { utf8Decode } from '@relevo/base/bytes';
+import { JournalRound } from '@relevo/log/journal/journal-round';
 import { withJournal } from '#compiled/tools/journal-view';
 import { begin, die, open, turn } from './lives.ts';
 import { TOPIC_ID, appendValues, at, kindOf, newDisk, readValues } from './support.ts';
@@ -97,6 +98,52 @@ test.each([
     for (let round = 0; round < 2; round++) expect(await life.write(...values)).toEqual([file]);
   },
 );
+
+describe('a round', () => {
+  function roundWith(log, value) {
+    const round = new JournalRound();
+    appendValues(log, [value]);
+    expect(log.joinRound(round)).toBe(true);
+    return round.run();
+  }
+
+  test('makes the appends before it durable, and no later ones', async () => {
+    const life = await journaled();
+    const running = roundWith(life.log, 'd');
+    appendValues(life.log, ['e']);
+    expect([await running, life.log.syncedEndOffset]).toEqual([true, 4]);
+    cutPower(life);
+    expect(await valuesOf(reopened(life))).toEqual(['a', 'b', 'c', 'd']);
+  });
+
+  test.each(['write', 'datasync'])(
+    'whose %s fails leaves the sync to the log',
+    async (operation) => {
+      const life = await journaled();
+      life.disk.fail({ operation, code: 'IO', path: /journal/ });
+      expect([await roundWith(life.log, 'd'), life.log.syncedEndOffset]).toEqual([false, 3]);
+      await life.log.sync();
+      cutPower(life);
+      expect(await valuesOf(reopened(life))).toEqual(['a', 'b', 'c', 'd']);
+    },
+  );
+
+  test('does not count records that were truncated while it ran', async () => {
+    const { log } = await journaled();
+    const running = roundWith(log, 'd');
+    log.truncateTo(at(2));
+    await running;
+    expect(log.syncedEndOffset).toBe(2);
+  });
+
+  test('takes no log whose segment is being synced', async () => {
+    const { log, disk } = await journaled();
+    disk.hang(/orders/);
+    void log.flush();
+    appendValues(log, ['d']);
+    expect(log.joinRound(new JournalRound())).toBe(false);
+  });
+});
 
 describe('a tail', () => {
   const unwritten = ({ disk, log }) => log.sizeBytes - disk.contents(SEGMENT).length;

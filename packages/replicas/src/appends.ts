@@ -2,7 +2,7 @@
  * Appends batches on the leader. Per batch, in the event-loop turn in which it arrives:
  *
  *     find the partition ─> epoch, lease, in-sync size ─> header, CRC, records ─> the log
- *        ─> the same bytes to the followers' streams ─> fdatasync when the turn ends (group commit)
+ *        ─> the same bytes to the followers' streams ─> a sync when the turn ends (sync-rounds.ts)
  *
  * `done` is called when `acks` is satisfied: for -1 when the high watermark has passed the batch,
  * for 1 and 0 when the local log is synced. The records are validated, but not decoded further or

@@ -6,7 +6,6 @@ import type { Clock } from '@relevo/base/ports';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
-import type { GroupCommit } from './group-commit.ts';
 import type { AppendOutcome, Shortage } from './partition-io.ts';
 import { VerificationGuards } from './verification-guards.ts';
 
@@ -35,7 +34,7 @@ interface Owner {
   readonly logStartOffset: Offset;
   readonly highWatermark: Offset;
   readonly leader: LeaderRole | undefined;
-  readonly groupCommit: GroupCommit;
+  requestSync(): void;
 }
 
 interface LeaderRoleDeps {
@@ -110,7 +109,7 @@ export class LeaderRole {
     }
     this.#uncommitted.add(next, Infinity, batch.length);
     for (const subscriber of this.subscribers) subscriber.appended(batch, base, next);
-    this.#partition.groupCommit.request();
+    this.#partition.requestSync();
   }
 
   /**

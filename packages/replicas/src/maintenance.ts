@@ -200,7 +200,7 @@ export class Maintenance implements BackgroundWork {
         this.#handleFailed(partition, nowMs);
         continue;
       }
-      partition.groupCommit.retry();
+      partition.retrySync();
       this.#deps.reports.review(partition);
       const role = partition.leader;
       if (role === undefined) continue;
@@ -211,7 +211,7 @@ export class Maintenance implements BackgroundWork {
       const isSmall = replica.isr.length < replica.replicas.length;
       if (!replica.hasEnoughInSync) counts.underMinIsr += 1;
       const isFull = reviewDisks(partition, role, nowMs, this.#deps);
-      const hangs = partition.groupCommit.ageMs(nowMs) > stretched(this.#deps, SYNC_HANGS_MS);
+      const hangs = partition.syncAgeMs(nowMs) > stretched(this.#deps, SYNC_HANGS_MS);
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');
       } else if (this.#deps.repairs.isSlow(partition, nowMs) && replica.isDispensable) {
@@ -248,7 +248,7 @@ export class Maintenance implements BackgroundWork {
     let hangs = false;
     for (const partition of table.active()) {
       if (!isWorking(partition)) continue;
-      hangs ||= partition.groupCommit.ageMs(nowMs) > limitMs;
+      hangs ||= partition.syncAgeMs(nowMs) > limitMs;
       const progress = partition.log.checkProgress;
       if (progress === undefined) continue;
       const known = before.get(partition);

@@ -6,13 +6,13 @@
  * `ReplicaState` decides whether the replica is healthy enough to lead, append or serve reads. This
  * class reports events to it, and carries out its decisions.
  */
-import { assert, defined } from '@relevo/base/assert';
+import { AssertionError, assert } from '@relevo/base/assert';
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { RackRule } from '@relevo/base/in-sync';
-import type { Logger } from '@relevo/base/ports';
+import type { Clock, Logger } from '@relevo/base/ports';
 import type { PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { rewindFloorOf } from '@relevo/controller/parts/mirrors';
@@ -23,6 +23,7 @@ import { labelOf } from '@relevo/controller/topic-image';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/replication/divergence';
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { LeaderReplica } from '@relevo/replication/leader-replica';
@@ -34,11 +35,10 @@ import type {
   Situation,
   SubscriptionEffect,
 } from '@relevo/replication/replica-state';
-import { GroupCommit } from './group-commit.ts';
-import type { GroupCommitDeps } from './group-commit.ts';
 import { LeaderRole } from './leader-role.ts';
 import type { HeldPartition } from './partition-io.ts';
 import { adviceFor } from './integrity/advice.ts';
+import type { SyncRounds } from './sync-rounds.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
 import { PartitionMetadata } from './partition-metadata.ts';
 import type { PartitionMetadataDeps } from './partition-metadata.ts';
@@ -71,7 +71,10 @@ export interface PartitionEvents {
   activityChanged(partition: Partition): void;
 }
 
-export interface PartitionDeps extends PartitionMetadataDeps, GroupCommitDeps, DistanceDeps {
+export interface PartitionDeps extends PartitionMetadataDeps, DistanceDeps {
+  readonly clock: Clock;
+  readonly latency: ClientLatency;
+  readonly syncRounds: SyncRounds;
   readonly logger: Logger;
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
   readonly events: PartitionEvents;
@@ -100,9 +103,12 @@ export class Partition
   idleSinceMs: number | undefined;
   /** The high watermark in the last checkpoint of the data directory. */
   checkpointed: Offset | undefined;
+  /** When the log's running sync began. Only `SyncRounds` sets it. */
+  syncingSinceMs: number | undefined;
   readonly #deps: PartitionDeps;
   #activity: Activity = 'quiet';
-  #groupCommit: GroupCommit | undefined;
+  /** Whether the last sync failed because the disk was full. */
+  #syncLacksRoom = false;
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
   #follower: FollowerRole | undefined;
@@ -115,9 +121,6 @@ export class Partition
     this.state = new ReplicaState(deps.leaderOptions.localId, deps);
   }
 
-  get groupCommit(): GroupCommit {
-    return (this.#groupCommit ??= new GroupCommit(this, this.#deps));
-  }
   get leader(): LeaderRole | undefined {
     return this.#leader;
   }
@@ -139,7 +142,8 @@ export class Partition
     return this.#log !== undefined;
   }
   get log(): PartitionLog {
-    return defined(this.#log, `the log of ${this.name}`);
+    if (this.#log === undefined) throw new AssertionError(`the log of ${this.name} is missing`);
+    return this.#log;
   }
   get highWatermark(): Offset {
     return this.#highWatermark;
@@ -235,7 +239,6 @@ export class Partition
 
   quiesce(): void {
     this.#setActivity('quiet');
-    if (this.log.syncedEndOffset === this.logEndOffset) this.#groupCommit = undefined;
     this.log.quiesce();
   }
 
@@ -327,7 +330,7 @@ export class Partition
     this.#leader = new LeaderRole(this, replica, this.#deps);
     this.reviewPeers();
     this.watermarkMoved();
-    if (log.syncedEndOffset < log.logEndOffset) this.groupCommit.request();
+    if (log.syncedEndOffset < log.logEndOffset) this.requestSync();
     this.#deps.events.roleChanged(this);
   }
 
@@ -503,6 +506,23 @@ export class Partition
 
   // --------------------------------------------------------------------------------- both roles
 
+  /** Schedules one sync for the end of this event-loop turn, covering all appends until then. */
+  requestSync(): void {
+    this.wake();
+    this.#syncLacksRoom = false;
+    this.#deps.syncRounds.request(this);
+  }
+
+  /** Repeats a sync that failed because the disk was full. */
+  retrySync(): void {
+    if (this.#syncLacksRoom) this.requestSync();
+  }
+
+  /** For how long the current sync has been running. */
+  syncAgeMs(nowMs: number): number {
+    return nowMs - (this.syncingSinceMs ?? nowMs);
+  }
+
   /**
    * Reports that the log is now durable up to `end`. The replica handles that in its current role
    * (leader or follower), even if it had another role when the sync began.
@@ -520,6 +540,7 @@ export class Partition
 
   /** Handles an fsync that failed because the disk is full, so that the partition can go on without this disk. */
   syncRefused(error: LogError): void {
+    this.#syncLacksRoom = true;
     if (this.#leader !== undefined) this.#leader.hasFullDisk = true;
     else if (this.#follower !== undefined) this.#deps.events.followerSyncRefused(this, error);
   }

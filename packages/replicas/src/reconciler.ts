@@ -584,7 +584,7 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
   if (config === log.config || sameFields<LogConfig>(config, log.config)) return;
   log.configure(config);
   // Fsync the earlier appends, in case `flush.mode` has just changed to `sync`.
-  partition.groupCommit.request();
+  partition.requestSync();
 }
 
 /**

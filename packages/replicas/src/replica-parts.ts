@@ -44,6 +44,7 @@ import { ReplicationServer } from './replication/replication-server.ts';
 import { Retention } from './cleanup/retention.ts';
 import { Scrubber } from './integrity/scrubber.ts';
 import { StrayDirectories } from './cleanup/stray-directories.ts';
+import { SyncRounds } from './sync-rounds.ts';
 import { TopicMetrics } from './topic-metrics.ts';
 import { LoopTurn } from './loop-turn.ts';
 import { Maintenance } from './maintenance.ts';
@@ -188,7 +189,7 @@ export class ReplicaParts {
       ...shared,
       trafficOf: (topicId, topic) => this.#topics.trafficOf(topicId, topic),
       events: this.#events(),
-      synced: deps.synced,
+      syncRounds: new SyncRounds(shared),
       leaderOptions: {
         localId,
         isHeld: () => this.holds.isHeld,

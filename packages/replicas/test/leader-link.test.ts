@@ -33,7 +33,7 @@ function subscriptionSeconds(count: number): Promise<number[]> {
         log: { syncedEndOffset: 0 },
         logEndOffset: 0,
         state: {},
-        groupCommit: { request: () => link.find(partition).synced() },
+        requestSync: () => link.find(partition).synced(),
         wake: () => undefined,
       };
       const replica = new FollowerReplica({ leaderEpoch: 0, highWatermark: 0, syncedEndOffset: 0 });

@@ -29,8 +29,35 @@
         if (!syncsFiles && this.#journaled !== undefined) {
       wrong: |-
         if (false) {
+    - file: log/src/journal/journal-round.ts
+      right: |-
+        file.syncTo(end)
+      wrong: |-
+        file.syncTo(0)
   caughtBy: { scenario: swarm, seed: 1 }
   says: P3|P6
+
+- name: round-during-sync
+  why: A log joins a round of the journal while earlier appends still wait for the sync of its segment.
+  edits:
+    - file: log/src/partition/log-parts.ts
+      right: |-
+        const isSyncing = this.#commit?.isIdle === false;
+      wrong: |-
+        const isSyncing = false;
+  caughtBy: { scenario: journal, seed: 1 }
+  says: L[1-6]|damaged
+
+- name: round-ignores-truncation
+  why: A round of the journal counts offsets as durable that were truncated while it ran.
+  edits:
+    - file: log/src/segment/durability.ts
+      right: |-
+        if (end < this.#roundEnd) this.#roundEnd = end;
+      wrong: |-
+        if (false) this.#roundEnd = end;
+  caughtBy: { scenario: journal, seed: 1 }
+  says: L[1-6]|damaged
 
 - name: tail-acknowledged
   why: With flush.mode=os, records are acknowledged while they are only in memory.
@@ -151,6 +178,12 @@
         syncsFiles = true;
       wrong: |-
         syncsFiles = false;
+    - file: log/src/journal/journal-round.ts
+      right: |-
+        if (error instanceof DiskError) return false;
+        throw error;
+      wrong: |-
+        if (!(error instanceof DiskError)) throw error;
   caughtBy: { scenario: swarm, seed: 52 }
   says: P3|P6
 

@@ -12,6 +12,7 @@ import type { EncodedKey, Entry, LogKey } from './entries.ts';
 import type { JournalFile } from './journal-file.ts';
 import type { JournalFiles } from './journal-files.ts';
 import type { AppendEnd, FoundLog } from './journal-reader.ts';
+import type { EntriesEnd } from './journal-round.ts';
 
 /** The journal's bookkeeping for all logs. A `JournalAccount` tracks the journal entries of one log. */
 export interface Accounts {
@@ -43,7 +44,7 @@ export class JournalAccount {
    * The journal files that the next `sync` must cover, each with the byte position at which this
    * log's entries end.
    */
-  #unsynced: { readonly file: JournalFile; end: number }[] = [];
+  #unsynced: EntriesEnd[] = [];
 
   constructor(log: LogKey, files: JournalFiles, accounts: Accounts) {
     this.log = log;
@@ -60,6 +61,10 @@ export class JournalAccount {
   }
   get lastFile(): number {
     return this.#lastFile;
+  }
+  /** Where this log's entries end in each journal file. A `JournalRound` may have synced them already. */
+  get unsynced(): readonly EntriesEnd[] {
+    return this.#unsynced;
   }
   get acceptsAppends(): boolean {
     return this.#files.acceptsAppends;
@@ -136,11 +141,7 @@ export class JournalAccount {
    * DiskError.
    */
   sync(): Promise<unknown> {
-    const unsynced = this.#unsynced;
-    const first = unsynced[0];
-    this.#unsynced = [];
-    if (first !== undefined && unsynced.length === 1) return first.file.syncTo(first.end);
-    return Promise.all(unsynced.map(({ file, end }) => file.syncTo(end)));
+    return Promise.all(this.#unsynced.splice(0).map(({ file, end }) => file.syncTo(end)));
   }
 
   syncNow(): void {

@@ -13,6 +13,7 @@ import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError, isDiskError, noRoomFor } from '../files/log-error.ts';
 import { JournalChoice } from '../journal/journal-choice.ts';
+import type { JournalRound } from '../journal/journal-round.ts';
 import { LogFiles } from '../segment/log-files.ts';
 import { LogHealth } from '../segment/log-health.ts';
 import type { ReadHost } from '../segment/log-reads.ts';
@@ -183,6 +184,23 @@ export class LogParts implements DurabilityDeps {
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
     }
+  }
+
+  get mayJoinRound(): boolean {
+    // A running sync of the log's own files may cover earlier appends that the journal lacks.
+    const isSyncing = this.#commit?.isIdle === false;
+    return !isSyncing && this.health.state === 'online' && this.durability.needsOnlyJournal;
+  }
+
+  joinRound(round: JournalRound): boolean {
+    if (!this.mayJoinRound) return false;
+    const { active, first } = this.segments;
+    // The active segment's name is durable by now, but a sync that overlapped a compaction has not
+    // recorded that on disk.
+    if (active !== first) this.syncedSegment.reached(active.baseOffset);
+    this.journalChoice.roundEnds();
+    this.durability.join(round, this.endOffset);
+    return true;
   }
 
   async #sync(): Promise<void> {

@@ -18,6 +18,7 @@ import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
 import type { JournalAccount } from '../journal/journal-account.ts';
+import type { JournalRound } from '../journal/journal-round.ts';
 import type { Segment } from '../segment/segment.ts';
 import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
 import { prepareBatch } from './leader-batch.ts';
@@ -437,6 +438,19 @@ export class PartitionLog {
     if (this.state !== 'online') return Promise.reject(this.#parts.health.refusal);
     if (this.#parts.endOffset <= this.syncedEndOffset) return Promise.resolve();
     return this.#parts.commit.request();
+  }
+
+  /** Whether a sync of the journal alone would make all appends durable. */
+  get mayJoinRound(): boolean {
+    return this.#parts.mayJoinRound;
+  }
+
+  /**
+   * Has `round` raise `syncedEndOffset` to the current `logEndOffset`. Returns false if the log
+   * needs `sync` instead. The log must not join another round before this one has ended.
+   */
+  joinRound(round: JournalRound): boolean {
+    return this.#parts.joinRound(round);
   }
 
   /**

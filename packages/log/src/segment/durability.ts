@@ -4,8 +4,9 @@
  * offset counts as synced when all are done.
  *
  * Small appends are also copied to the broker's shared write-ahead journal. If they are the only
- * pending changes, only the journal is synced.
+ * pending changes, only the journal is synced, usually in a `JournalRound` together with other logs.
  */
+import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
@@ -15,6 +16,7 @@ import { METADATA_FILE } from '../files/file-names.ts';
 import { isDiskError, noRoomFor } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
+import type { JournalRound } from '../journal/journal-round.ts';
 
 export interface DurabilityDeps {
   readonly journal?: JournalAccount | undefined;
@@ -60,6 +62,8 @@ export class Durability {
   #end: Offset;
   /** Everything below this offset will be durable when the sync in progress has finished. */
   #runEnd: Offset;
+  /** Everything below this offset will be durable when the log's `JournalRound` has finished. */
+  #roundEnd: Offset;
   /** Segments that were truncated since the last `run` began. */
   #truncated: readonly Segment[] = NONE;
   /** The truncated segments that are being synced right now. */
@@ -82,6 +86,7 @@ export class Durability {
     this.#deps = deps;
     this.#end = end;
     this.#runEnd = end;
+    this.#roundEnd = end;
   }
 
   /** Everything below this offset is durable. */
@@ -104,7 +109,7 @@ export class Durability {
   /** Whether the log's own files durably hold all its changes, so that they may be closed. */
   get isSettled(): boolean {
     const needsJournal = this.#journaled !== undefined || this.#flushing !== undefined;
-    return !this.hasWork && !this.#isNew && !needsJournal && this.#runEnd === this.#end;
+    return !this.hasWork && !this.#isNew && !needsJournal && this.#runEnd <= this.#end;
   }
 
   /**
@@ -221,6 +226,7 @@ export class Durability {
   lower(end: Offset): void {
     if (end < this.#end) this.#end = end;
     if (end < this.#runEnd) this.#runEnd = end;
+    if (end < this.#roundEnd) this.#roundEnd = end;
   }
 
   /** Records that the log was emptied and now starts at `start`. Durable on return. */
@@ -235,7 +241,23 @@ export class Durability {
     this.#firstSegmentIsDurable = true;
     this.#end = start;
     this.#runEnd = start;
+    this.#roundEnd = start;
     this.#truncated = NONE;
+  }
+
+  /** Whether a sync of the journal makes all appends durable, provided that no `run` is in progress. */
+  get needsOnlyJournal(): boolean {
+    return this.#journaled !== undefined && !this.hasWork && !this.#isFirst;
+  }
+
+  /** Has `round` sync the log's journal entries. A `run` may begin before the round ends. */
+  join(round: JournalRound, logEnd: Offset): void {
+    this.#roundEnd = logEnd;
+    round.add(this, defined(this.#deps.journal, 'the journal').unsynced);
+  }
+
+  roundSynced(): void {
+    if (this.#roundEnd > this.#end) this.#end = this.#roundEnd;
   }
 
   /**

@@ -220,7 +220,7 @@ export class FollowedLog {
         // ids expire. Discard that for offsets beyond the log end, which other batches may yet get.
         if (part.ages.length > 0) log.producers.history?.truncateTo(log.logEndOffset);
       }
-      partition.groupCommit.request();
+      partition.requestSync();
       this.#link.deps.followerReads?.appended(partition, role, part.batches.length);
       this.#isDiskFull = false;
       this.#gotDamage = false;
@@ -268,7 +268,7 @@ export class FollowedLog {
       case 'sync':
         this.#link.outbox.dropAcknowledgement(this);
         // Request an fsync. It calls `this.synced()` once the log is durable, possibly at once.
-        partition.groupCommit.request();
+        partition.requestSync();
         return;
       case 'subscribe':
         this.dropHeld();

@@ -17,6 +17,7 @@ import { withJournal } from '@relevo/log/tools/journal-view';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
+import { JournalRound } from '@relevo/log/journal/journal-round';
 import { batchesOf } from '@relevo/record/validate';
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
@@ -71,6 +72,7 @@ class History {
   #owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   #directory: LogDirectory;
   #made = 0;
+  readonly #inRound = new Set<PartitionLog>();
   /** True after a power cut or a failed journal write. Only then may recovery report that a log has lost its tail. */
   #mayBeTorn = false;
 
@@ -129,6 +131,19 @@ class History {
     append(log, value);
     model.values.push(value);
     this.#world.note('append', model.name, `${value.length} bytes, ends at ${log.logEndOffset}`);
+    if (this.#made % 2 === 0) void this.#runRound(log, model);
+  }
+
+  /** Syncs the log in a `JournalRound` if it may join one. The next steps do not wait for that. */
+  async #runRound(log: PartitionLog, model: Model): Promise<void> {
+    const round = new JournalRound();
+    if (this.#inRound.has(log) || !log.joinRound(round)) return;
+    const owner = this.#owner;
+    this.#inRound.add(log);
+    await round.run();
+    this.#inRound.delete(log);
+    if (owner.alive && log.state === 'online' && log.config.flushMode === 'sync')
+      model.synced = log.syncedEndOffset;
   }
 
   async #sync(log: PartitionLog, model: Model): Promise<void> {
