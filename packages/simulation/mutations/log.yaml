@@ -45,7 +45,7 @@
         const isSyncing = this.#commit?.isIdle === false;
       wrong: |-
         const isSyncing = false;
-  caughtBy: { scenario: journal, seed: 1 }
+  caughtBy: { scenario: journal, seed: 131 }
   says: L[1-6]|damaged
 
 - name: round-ignores-truncation
@@ -56,7 +56,7 @@
         if (end < this.#roundEnd) this.#roundEnd = end;
       wrong: |-
         if (false) this.#roundEnd = end;
-  caughtBy: { scenario: journal, seed: 1 }
+  caughtBy: { scenario: journal, seed: 40 }
   says: L[1-6]|damaged
 
 - name: tail-acknowledged
