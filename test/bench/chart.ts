@@ -14,6 +14,7 @@ const ROWS = {
   'java-1k': '1 KiB, batches of 64 KiB',
   'java-100b': '100 B, batches of 64 KiB',
   'java-consume': 'consume',
+  'java-four-groups': 'consume, four groups',
 };
 const SERIES = [
   {

@@ -1,7 +1,11 @@
 import java.time.Duration;
+import java.util.Collections;
 import java.util.Map;
 import java.util.Random;
 import java.util.Scanner;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CyclicBarrier;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.LongStream;
@@ -14,7 +18,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * Runs Kafka's clients in one JVM that stays warm. Each line of its input is `BROKERS TOPIC` and a load,
  * and is answered with a line of JSON. The loads are `produce MS RECORDS BYTES BATCH_BYTES` (until either limit),
- * `follow` (the same with a consumer at the end), `consume RECORDS TIMES`, `end-to-end RECORDS BYTES`
+ * `follow` (the same with a consumer at the end), `consume RECORDS TIMES`, `groups RECORDS GROUPS`, `end-to-end RECORDS BYTES`
  * and `transactions MS`.
  */
 class RateLoad {
@@ -49,6 +53,7 @@ class RateLoad {
       case "produce" -> rate(produce(new Writes(input)));
       case "follow" -> follow(new Writes(input));
       case "consume" -> consume(input.nextLong(), input.nextInt());
+      case "groups" -> groups(input.nextLong(), input.nextInt());
       case "end-to-end" -> LatencyLoad.percentiles(LatencyLoad.endToEnd(brokers, topic, input.nextInt(), input.nextInt()));
       case "transactions" -> transactions(input.nextLong());
       default -> throw new IllegalArgumentException(load);
@@ -121,6 +126,25 @@ class RateLoad {
       }
       return rate(records * times);
     }
+  }
+
+  /**
+   * Consumers that start together, and each read the whole topic at their own pace, as the only members of several
+   * groups would. They assign the partitions themselves, so that the time to join is not measured.
+   */
+  String groups(long records, int groups) throws Exception {
+    var start = new CyclicBarrier(groups, () -> startNs = System.nanoTime());
+    Callable<KafkaConsumer<byte[], byte[]>> member = () -> {
+      var consumer = consumer();
+      consumer.assignment().forEach(partition -> consumer.seek(partition, 0));
+      start.await(2, TimeUnit.MINUTES);
+      read(consumer, new AtomicLong(records));
+      return consumer;
+    };
+    var finished = LatencyLoad.THREADS.invokeAll(Collections.nCopies(groups, member));
+    var figures = rate(records * groups);
+    for (var consumer : finished) consumer.get().close();
+    return figures;
   }
 
   /** The receive buffer is that of Kafka's own consumer benchmark. A short wait keeps the end of a log from stalling a pass. */

@@ -37,7 +37,10 @@ const rateBars = (asShipped: Bar): Bar[] => [
   asShipped,
   shown(RATE, FSYNC),
   { ...shown(RATE, 'Kafka'), system: NO_FSYNC },
-  shown('cpuUsPerRecord', 'Kafka'),
+  ...['Kafka', 'before'].flatMap((other) => [
+    shown('cpuUsPerRecord', other),
+    shown('cpuSPerGb', other),
+  ]),
   atLeast(0.95, RATE, 'before'),
   { ...atLeast(0.95, RATE, BEFORE_NO_FSYNC), system: NO_FSYNC },
   atMost(1.25, 'rssMib', 'before'),
@@ -48,17 +51,28 @@ interface JavaRow {
   readonly load: string;
   readonly bars: readonly Bar[];
   readonly partitions?: number;
+  /** The size of a record's value, for the CPU time per GB. Default: 1 KiB. */
+  readonly valueBytes?: number;
   /** The load that writes what the row reads. */
   readonly fill?: string;
 }
 
 const ROWS: Readonly<Record<string, JavaRow>> = {
-  'java-1k': { load: timed('produce', KIB, 64 * KIB), bars: rateBars(shown(RATE, 'Kafka')) },
-  'java-100b': { load: timed('produce', 100, 64 * KIB), bars: rateBars(shown(RATE, 'Kafka')) },
+  'java-1k': { load: timed('produce', KIB, 64 * KIB), bars: rateBars(atLeast(1, RATE, 'Kafka')) },
+  'java-100b': {
+    valueBytes: 100,
+    load: timed('produce', 100, 64 * KIB),
+    bars: rateBars(atLeast(1, RATE, 'Kafka')),
+  },
   'java-consume': {
     fill: counted('produce', READ_RECORDS, 64 * KIB),
     load: `consume ${READ_RECORDS} 2`,
     bars: [...rateBars(atLeast(1, RATE, 'Kafka')), atMost(1.25, 'cpuS', 'Kafka')],
+  },
+  'java-four-groups': {
+    fill: counted('produce', READ_RECORDS, 64 * KIB),
+    load: `groups ${READ_RECORDS} 4`,
+    bars: rateBars(atLeast(1, RATE, 'Kafka')),
   },
   'java-end-to-end': {
     load: `end-to-end ${sized(600)} ${LATENCY_RECORD_BYTES}`,
@@ -71,6 +85,7 @@ const ROWS: Readonly<Record<string, JavaRow>> = {
   },
   'java-300-partitions': {
     partitions: 300,
+    valueBytes: 200,
     load: timed('produce', 200, DEFAULT_BATCH_BYTES),
     bars: rateBars(atLeast(1, RATE, 'Kafka')),
   },
@@ -108,10 +123,13 @@ async function newTopic(stage: Stage, brokers: Brokers, numPartitions = PARTITIO
   });
   await untilQuiet(pids);
   return {
-    async run(load: string): Promise<Figures> {
+    async run(load: string, valueBytes = KIB): Promise<Figures> {
       const ask = async () => JSON.parse(await java.ask(`${kafka} ${topic} ${load}`));
       const { records, ...figures } = await withCpu(pids, ask);
-      const cost = records > 0 && { cpuUsPerRecord: (figures.cpuS * 1e6) / records };
+      const cost = records > 0 && {
+        cpuUsPerRecord: (figures.cpuS * 1e6) / records,
+        cpuSPerGb: (figures.cpuS * 1e9) / (records * valueBytes),
+      };
       return { ...figures, ...cost, rssMib: rssMib(pids) };
     },
     delete: () => deleteTopic(kafka, topic).then(() => untilQuiet(pids)),
@@ -149,7 +167,7 @@ export async function whenWarm(run: () => Promise<Figures>): Promise<Figures> {
 }
 
 async function prepare(stage: Stage, row: JavaRow): Promise<PreparedRow> {
-  const { load, bars, partitions, fill } = row;
+  const { load, bars, partitions, fill, valueBytes } = row;
   const { Relevo: relevo, before } = await warmVersions(stage);
   const kafka = systems.has('Kafka') || systems.has(FSYNC) ? await warmKafka(stage) : undefined;
   const sides = [
@@ -168,7 +186,7 @@ async function prepare(stage: Stage, row: JavaRow): Promise<PreparedRow> {
     if (brokers === undefined || !systems.has(system) || isRepeat) continue;
     const topic = await newTopic(stage, brokers, partitions, settings);
     if (fill !== undefined) await topic.run(fill);
-    runs[name] = () => whenWarm(() => topic.run(load));
+    runs[name] = () => whenWarm(() => topic.run(load, valueBytes));
     ends.push(topic.delete);
   }
   return { runs, bars, keepsTopics: true, end: () => Promise.all(ends.map((end) => end())) };

@@ -10,7 +10,8 @@ const SYSTEMS = { sdk: 'Relevo', java: JAVA, os: NO_FSYNC, kafka: 'Kafka', fsync
 /** What `--headline` stands for: the figures of the README. Later options override these. */
 const HEADLINE = [
   ...['--rounds', '3', '--warm-ups', '1', '--only'],
-  'java-defaults,java-followed,java-1k,java-100b,java-consume,java-end-to-end,java-300-partitions,' +
+  'java-defaults,java-followed,java-1k,java-100b,java-consume,java-four-groups,' +
+    'java-end-to-end,java-300-partitions,' +
     'node-arrays,node-200-callers,node-consume,' +
     'librdkafka,librdkafka-300,librdkafka-300-idempotent,librdkafka-300-steady',
 ];
