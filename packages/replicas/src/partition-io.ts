@@ -12,6 +12,7 @@ import type {
   ReportFloorsResponse,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import type { SkippedEmpty } from './empty-batches.ts';
+import type { CacheClient, ReadCache } from './reading/read-cache.ts';
 
 /** Names a partition. It may come from a client, so the partition may not exist. */
 export interface PartitionAddress {
@@ -253,6 +254,8 @@ export interface ReadOptions {
    * the result has the high watermark and other offsets, but no batches. Default: a new buffer.
    */
   readonly allocate?: TryAllocate;
+  /** Reads the local log through a cache. Default: the log's file is read. */
+  readonly through?: CacheClient & { readonly cache: ReadCache };
   /** If false, a read that needs the object store returns at once, with `loading`. Default: true. */
   readonly waitsForStore?: boolean;
 }

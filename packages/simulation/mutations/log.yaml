@@ -311,6 +311,27 @@
   caughtBy: { scenario: compaction, seed: 1 }
   says: P3|is logged|L4
 
+- name: cache-outlives-rewrite
+  why: The read cache serves batches from before a truncation or compaction.
+  edits:
+    - file: replicas/src/reading/read-cache.ts
+      right: |-
+        if (chunk.generation !== log.generation) return undefined;
+      wrong: ''
+  caughtBy: { scenario: drills, profile: cached-reads, seed: 1 }
+  says: stale-read
+
+- name: cache-passes-stable-offset
+  why: A read_committed consumer gets all that the read cache has kept from another consumer's read.
+  edits:
+    - file: replicas/src/reading/read-cache.ts
+      right: |-
+        sliceBatches(chunk.batches, from, { upTo, maxBytes, atLeastOne });
+      wrong: |-
+        sliceBatches(chunk.batches, from, { maxBytes, atLeastOne });
+  caughtBy: { scenario: drills, profile: cached-transaction, seed: 1 }
+  says: precommitted-read
+
 - name: damage-reads-as-end
   why: Reading a damaged batch returns nothing, as at the end of the log.
   edits:

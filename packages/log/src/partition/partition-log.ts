@@ -254,6 +254,10 @@ export class PartitionLog {
   get segments(): readonly SegmentInfo[] {
     return this.#parts.segments.infos();
   }
+  /** A counter that changes when stored batches do: by truncation, compaction, erasure or repair. */
+  get generation(): number {
+    return this.#parts.generation;
+  }
   get state(): LogState {
     return this.#parts.health.state;
   }

@@ -60,10 +60,12 @@ export class LocalRange implements LogRange {
   }
 
   read(partition: Partition, options: ReadOptions, end: Offset): RangeRead | Promise<RangeRead> {
-    const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo } = options;
+    const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo, through } = options;
     const { leader, follower } = partition;
     const read: FurtherReads['read'] = (from) =>
-      partition.log.readInto({ from, maxBytes, upTo: end, atLeastOne, allocate });
+      through
+        ? through.cache.read(partition.log, { from, maxBytes, upTo: end, atLeastOne }, through)
+        : partition.log.readInto({ from, maxBytes, upTo: end, atLeastOne, allocate });
     let batches = read(offset as Offset);
     if (skipsEmpty !== undefined) batches = withoutEmpty(batches, { skipsEmpty, end, read });
     if (batches === undefined) return { kind: 'noMemory' };

@@ -19,6 +19,7 @@
 import { assert } from '@relevo/base/assert';
 import type { Clock, Counter, Memory, Metrics, TimerHandle, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { ClientPartition } from '@relevo/node/peers/calls/records';
 import { endOffsetOf } from '@relevo/record/validate';
 import type {
@@ -33,6 +34,7 @@ import type {
   ReadRecords,
   ReadRefusal,
 } from '@relevo/replicas/partition-io';
+import { ReadCache } from '@relevo/replicas/reading/read-cache';
 import { FetchPurgatory } from '@relevo/replication/purgatory';
 import type { WaitingFetch } from '@relevo/replication/purgatory';
 import type { Caller } from './caller.ts';
@@ -65,6 +67,11 @@ const FAILOVER_POLL_MS = 250;
 const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
 /** The maximum encoded size of one entry in a fetch response's list of aborted transactions. */
 const ABORTED_BYTES = 32;
+/**
+ * The read cache may use this fraction of the memory for responses, while most of that is free. It
+ * reserves nothing, so no fetch ever waits for memory because of the cache.
+ */
+const CACHE_SHARE = 1 / 8;
 
 export interface FetchTarget extends ClientPartition {
   readonly offset: number;
@@ -130,7 +137,7 @@ export interface FetchedPart {
 
 /**
  * Receives the result of a fetch. The batches are valid until `release` is called, after which
- * their memory is reused.
+ * their memory is reused. Other fetches may share them, so they must not be modified.
  */
 export type FetchReply = (parts: readonly FetchedPart[], release: () => void) => void;
 
@@ -196,6 +203,8 @@ interface Gathered {
   /** The bytes of memory that a read needed and could not reserve, or 0 if all reads fitted. */
   lackedBytes: number;
   readonly bytesMax: number;
+  /** The reads that prepare the consumer's next response. They start once this one is sent. */
+  readonly readAheads: (() => void)[];
 }
 
 const nothingYet = (bytesMax: number): Gathered => ({
@@ -207,6 +216,7 @@ const nothingYet = (bytesMax: number): Gathered => ({
   memoryBytes: 0,
   lackedBytes: 0,
   bytesMax,
+  readAheads: [],
 });
 
 export interface FetchesDeps {
@@ -214,6 +224,7 @@ export interface FetchesDeps {
   readonly timers: Timers;
   readonly metrics: Metrics;
   readonly memory: Memory;
+  readonly threadBudget: ThreadBudget;
   readonly fetchBudget: FetchBudget;
   readonly topics: Pick<Topics, 'refusal'>;
   readonly partitions: PartitionIo;
@@ -230,6 +241,7 @@ export class Fetches {
    * the high watermark. It is -1, for unknown, after a leader change.
    */
   readonly #heldAt = new WeakMap<HeldPartition, number>();
+  readonly #cache: ReadCache;
   readonly #requests: Counter;
   readonly #bytes: Counter;
   readonly #followerBytes: Counter;
@@ -242,6 +254,8 @@ export class Fetches {
   constructor(deps: FetchesDeps) {
     this.#deps = deps;
     const { metrics } = deps;
+    const pool = deps.fetchBudget.responses;
+    this.#cache = new ReadCache(() => (pool.isTight ? 0 : CACHE_SHARE * pool.bytesMax), deps);
     this.#requests = metrics.counter(
       'relevo_fetch_requests_total',
       'Fetch requests from consumers.',
@@ -332,6 +346,7 @@ export class Fetches {
   close(): void {
     this.#closed = true;
     this.#unwatch();
+    this.#cache.close();
     this.#timer?.cancel();
   }
 
@@ -349,7 +364,7 @@ export class Fetches {
 
   #finish(fetch: Fetch, found: Gathered): void {
     const release = (): void => {
-      for (const bytes of found.memory.splice(0)) this.#deps.memory.give(bytes);
+      for (const bytes of found.memory.splice(0)) this.#cache.release(bytes);
     };
     if (found.lackedBytes > 0 && found.bytes === 0 && !found.mustRespond && !fetch.cancelled) {
       release();
@@ -393,7 +408,10 @@ export class Fetches {
         return refusal ? { ...part, outcome: this.#withEnds(part.target, refusal) } : part;
       });
       try {
-        fetch.reply(parts, release);
+        fetch.reply(parts, () => {
+          release();
+          this.#readAhead(fetch.caller, found);
+        });
       } finally {
         fetch.reservation.release();
       }
@@ -415,6 +433,14 @@ export class Fetches {
       if (this.#purgatoryOf(request).remove(fetch)) this.#serve(fetch);
     });
     return false;
+  }
+
+  /** Starts a response's read-aheads after this turn's writes to sockets, in the consumer's share of thread time. */
+  #readAhead(caller: Caller, { readAheads }: Gathered): void {
+    if (readAheads.length === 0) return;
+    const { timers, threadBudget } = this.#deps;
+    const start = (): void => readAheads.splice(0, ENTRIES_PER_TURN).forEach((read) => read());
+    timers.soon(() => threadBudget.start(caller, 'read-ahead', start));
   }
 
   #purgatoryOf({ upTo = 'committed' }: FetchRequest): FetchPurgatory<HeldPartition, Fetch> {
@@ -462,7 +488,7 @@ export class Fetches {
       if (outcome.kind === 'records' && outcome.batches.length > 0) return outcome;
       for (const bytes of found.memory.splice(first)) {
         found.memoryBytes -= bytes.length;
-        this.#deps.memory.give(bytes);
+        this.#cache.release(bytes);
       }
       return outcome;
     };
@@ -477,10 +503,11 @@ export class Fetches {
     const { upTo = 'committed', skipsEmpty, rack } = request;
     const limit = upTo === 'stable' ? STABLE_BYTES_MAX - abortedBytes : FETCH_BYTES_MAX;
     // A `maxBytes` of 0 means that the client sets no limit of its own.
-    const left = mayRead ? Math.min(request.maxBytes || limit, limit, found.bytesMax) - bytes : 0;
-    const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
+    const responseMax = Math.min(request.maxBytes || limit, limit, found.bytesMax);
+    const partitionMax = Math.min(responseMax, target.maxBytes || PARTITION_BYTES_DEFAULT);
+    const maxBytes = mayRead ? Math.max(0, Math.min(responseMax - bytes, partitionMax)) : 0;
     const { offset, leaderEpoch, lastEpoch } = target;
-    const allocate = (length: number): Uint8Array | undefined => {
+    const allocate = (length: number, cached?: Uint8Array): Uint8Array | undefined => {
       // Reserve memory for the response's earlier buffers plus this new one. If no records were
       // read yet, any earlier buffer was too small for the first batch and is unused, so do not
       // count it.
@@ -490,12 +517,12 @@ export class Fetches {
         return undefined;
       }
       found.memoryBytes += length;
-      const taken = this.#deps.memory.take(length);
+      const taken = cached ?? this.#deps.memory.take(length);
       memory.push(taken);
       return taken;
     };
     const atLeastOne = mayRead && bytes === 0;
-    const options = {
+    const options: ReadOptions = {
       offset,
       leaderEpoch,
       lastEpoch,
@@ -504,6 +531,14 @@ export class Fetches {
       upTo,
       skipsEmpty,
       allocate,
+      through: {
+        cache: this.#cache,
+        allocate,
+        afterResponse: (readAhead) => found.readAheads.push(readAhead),
+        nextBytes: partitionMax,
+        minBytes: request.minBytes,
+        reportsDamage: target.damaged === true,
+      },
       zone: rack && !target.leaderOnly ? { rack, listener: caller.listener } : undefined,
       waitsForStore: false,
     };

@@ -3,8 +3,10 @@ import { defined } from '@relevo/base/assert';
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
+import { storedBatches } from '../checkers/replica-checker.ts';
 import { check } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
+import { KafkaFetches } from '../workloads/kafka/kafka-fetches.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -26,7 +28,70 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
     run: commitAfterMarkers,
   },
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
+  'cached-reads': {
+    hasOneVoter: true,
+    settings: { ...KAFKA_SETTINGS, 'log.cleaner.backoff.ms': '100' },
+    run: cachedReads,
+  },
+  'cached-transaction': {
+    hasOneVoter: true,
+    settings: { ...KAFKA_SETTINGS, 'transaction.state.log.num.partitions': '1' },
+    run: cachedTransaction,
+  },
 };
+
+/** A read_committed consumer follows one that has just read an open transaction. It must stop before that (T2). */
+async function cachedTransaction(drill: Drill): Promise<void> {
+  await drill.createTopic([1]);
+  await drill.send(12 - drill.acknowledged);
+  const clients = await KafkaClients.start(drill.world);
+  const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
+  await kafka.refresh([TOPIC]);
+  const endOfFetch = async (offset: number, isCommittedOnly: boolean): Promise<number> => {
+    const fetches = new KafkaFetches(kafka, { topic: TOPIC, maxWaitMs: 0, isCommittedOnly });
+    const [fetched] = await fetches.fetch(1, new Map([[0, { offset, epoch: -1 }]]));
+    return defined(fetched, 'the partition').next.offset;
+  };
+  await drill.client.producer({ transactionalId: 'one' }).transaction(async (tx) => {
+    await tx.send({ topic: TOPIC, value: 'open' });
+    let offset = await endOfFetch(1, true);
+    await endOfFetch(0, false);
+    for (let left = 4; left > 0; left--) offset = await endOfFetch(offset, true);
+    check(offset === drill.acknowledged, `precommitted-read: the consumer is at offset ${offset}`);
+  });
+}
+
+/** Consumers scan a log in small fetches while it is compacted. None may get a record that was already removed. */
+async function cachedReads(drill: Drill): Promise<void> {
+  const { world, client, prng } = drill;
+  const config = {
+    'cleanup.policy': 'compact',
+    'segment.ms': 1000,
+    'min.cleanable.dirty.ratio': 0,
+  };
+  await client.admin.createTopic({ topic: TOPIC, assignment: [[1]], config });
+  const producer = client.producer({ lingerMs: 0 });
+  const kafka = (await KafkaClients.start(world)).connect('reader');
+  await kafka.refresh([TOPIC]);
+  const fetches = new KafkaFetches(kafka, { topic: TOPIC, maxWaitMs: 0 });
+  const { disk, dataDir } = drill.cluster.replica(1);
+  const readers = [{ offset: 0 }, { offset: 0 }, { offset: 0 }];
+  for (let step = 0; step < 200; step++) {
+    await producer.send({ topic: TOPIC, key: `k${prng.integer(0, 9)}`, value: `v${step}` });
+    await world.sleep(10);
+    const stored = storedBatches(disk, dataDir, `${TOPIC}-0`);
+    const reader = prng.pick(readers);
+    const [fetched] = await fetches.fetch(1, new Map([[0, { ...reader, epoch: -1 }]]));
+    for (const { offset, value } of fetched?.records ?? []) {
+      const isStored = stored.some(({ lastOffset }) => lastOffset === offset);
+      check(
+        isStored && String(value) === `v${offset}`,
+        `stale-read: got ${String(value)} at offset ${offset}, which the log does not have`,
+      );
+    }
+    reader.offset = prng.chance(0.3) ? prng.integer(0, step) : (fetched?.next.offset ?? 0);
+  }
+}
 
 /** A broker loses and regains leadership. It must refuse fetches that name its old leader epoch (KIP-320). */
 async function staleFetch(drill: Drill): Promise<void> {
