@@ -528,6 +528,9 @@ export interface PartitionIo {
   /** The open transactions of all partitions that this broker leads, except mirrored ones; per partition the oldest first. */
   openTransactions(): readonly OpenTransaction[];
 
+  /** Creates a cache for `ReadOptions.through`. The caller must close it. */
+  createReadCache(bytesMax: () => number): ReadCache;
+
   /** Reads committed batches. Returns a promise only if the bytes are not in memory. */
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome>;
 

@@ -42,6 +42,7 @@ import type { TopicLogs } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { ReceiptChecks } from './integrity/receipt-checks.ts';
 import type { RecoveryProgress } from './integrity/recoveries.ts';
+import { ReadCache } from './reading/read-cache.ts';
 import type { NewReplicas } from './replication/new-replicas.ts';
 import { ReplicaParts } from './replica-parts.ts';
 import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager-options.ts';
@@ -187,6 +188,10 @@ export class PartitionManager implements PartitionIo {
 
   openTransactions(): readonly OpenTransaction[] {
     return openTransactions(this.#parts.table, this.#deps.clock);
+  }
+
+  createReadCache(bytesMax: () => number): ReadCache {
+    return new ReadCache(bytesMax, this.#deps);
   }
 
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {

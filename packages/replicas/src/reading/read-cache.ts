@@ -128,7 +128,6 @@ export class ReadCache {
       }
       return batches;
     };
-
     const serve = (): Read => this.#serve(cached, request, client);
     const running = [...cached.chunks].find((one) => one.loading && one.request.from === from);
     const batches = running?.loading?.then(serve) ?? serve();
@@ -139,7 +138,6 @@ export class ReadCache {
   release(buffer: Uint8Array): void {
     const sharers = this.#sharers.get(buffer) ?? 0;
     if (sharers === 0) this.#deps.memory.give(buffer);
-    else if (sharers === 1) this.#sharers.delete(buffer);
     else this.#sharers.set(buffer, sharers - 1);
   }
 

@@ -34,7 +34,6 @@ import type {
   ReadRecords,
   ReadRefusal,
 } from '@relevo/replicas/partition-io';
-import { ReadCache } from '@relevo/replicas/reading/read-cache';
 import { FetchPurgatory } from '@relevo/replication/purgatory';
 import type { WaitingFetch } from '@relevo/replication/purgatory';
 import type { Caller } from './caller.ts';
@@ -241,7 +240,7 @@ export class Fetches {
    * the high watermark. It is -1, for unknown, after a leader change.
    */
   readonly #heldAt = new WeakMap<HeldPartition, number>();
-  readonly #cache: ReadCache;
+  readonly #cache: ReturnType<PartitionIo['createReadCache']>;
   readonly #requests: Counter;
   readonly #bytes: Counter;
   readonly #followerBytes: Counter;
@@ -255,7 +254,8 @@ export class Fetches {
     this.#deps = deps;
     const { metrics } = deps;
     const pool = deps.fetchBudget.responses;
-    this.#cache = new ReadCache(() => (pool.isTight ? 0 : CACHE_SHARE * pool.bytesMax), deps);
+    const cacheBytesMax = (): number => (pool.isTight ? 0 : CACHE_SHARE * pool.bytesMax);
+    this.#cache = deps.partitions.createReadCache(cacheBytesMax);
     this.#requests = metrics.counter(
       'relevo_fetch_requests_total',
       'Fetch requests from consumers.',

@@ -7,9 +7,9 @@ import { endOffsetOf } from '@relevo/record/validate';
 import { Prng } from '@relevo/simulation/prng';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { World } from '@relevo/simulation/world';
-import { ReadCache } from '#compiled/reading/read-cache';
-import { Replica } from '../../log/test/compacting-replica.ts';
-import { NOW_MS, at, batch, epoch, readAll, settle } from '../../log/test/support.ts';
+import { ReadCache } from '@relevo/replicas/reading/read-cache';
+import { Replica } from './compacting-replica.ts';
+import { NOW_MS, at, batch, epoch, readAll, settle } from './support.ts';
 
 const SEEDS = Array.from({ length: 12 }, (_, seed) => seed);
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
