@@ -115,8 +115,8 @@ export class KafkaFetches {
         fetchOffset: offset,
         lastFetchedEpoch: epoch,
         currentLeaderEpoch: leaders.get(partition)?.epoch ?? -1,
-        // Small fetches leave a backlog, which makes the broker read ahead.
-        partitionMaxBytes: offset % 3 === 0 ? 2 ** 20 : 300,
+        // Small fetches make the broker read ahead. To keep runs short, only early offsets get them.
+        partitionMaxBytes: offset % 3 === 0 || offset >= 200 ? 2 ** 20 : 300,
       }),
     );
     const names = { topic, topicId: this.#client.topicId(topic) };
