@@ -36,6 +36,8 @@ import type { ReadChecks } from './read-checks.ts';
  * turn, so that it holds up no other requests.
  */
 const QUERIES_PER_TURN = 500;
+/** How often offsets are looked up if the controller's confirmation of the lease is too old after each lookup. */
+const ATTEMPTS_MAX = 3;
 const ANY_EPOCH = -1;
 
 type Led<Answer> = Answer & { readonly kind: 'found'; readonly leaderEpoch: LeaderEpoch };
@@ -123,14 +125,20 @@ export class PartitionQueries {
   async #findAll<Query extends LogQuery, Answer extends object>(
     queries: readonly Query[],
     find: (query: Query, partition: Partition) => Answer | Promise<Answer>,
+    attempt = 1,
   ): Promise<(Led<Answer> | ReadRefusal)[]> {
-    await this.#deps.lease.untilCertain();
+    const { lease } = this.#deps;
+    await lease.untilCertain();
     const found: (Led<Answer> | ReadRefusal)[] = [];
     while (found.length < queries.length) {
       if (found.length > 0) await nextTurn(this.#deps.timers);
       const some = queries.slice(found.length, found.length + QUERIES_PER_TURN);
       found.push(...(await Promise.all(some.map((query) => this.#find(query, find)))));
     }
+    // A heartbeat that is merely late must not cause a refusal: with thousands of partitions,
+    // librdkafka takes many seconds to ask again.
+    if (!lease.isCertain() && lease.isValid() && attempt < ATTEMPTS_MAX)
+      return this.#findAll(queries, find, attempt + 1);
     // Check again that this broker may answer as the leader: the lookup may have taken long, or the
     // process may have been paused.
     return found.map((outcome, at) => this.#stillTrue(queries[at], outcome));

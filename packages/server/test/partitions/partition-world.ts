@@ -104,6 +104,8 @@ export interface Broker {
   image: ClusterImage;
   epoch: BrokerEpoch | undefined;
   leaseValid: boolean;
+  /** The lease is valid but not certain until the broker has waited for a heartbeat this many times. */
+  waitsUntilCertain: number;
   listener: Listener | undefined;
   syncs: number;
 }
@@ -341,8 +343,8 @@ export class PartitionWorld {
             isValid: () => broker.leaseValid,
             isValidOrExtended: () => broker.leaseValid,
             leftMs: () => undefined,
-            isCertain: () => broker.leaseValid,
-            untilCertain: () => Promise.resolve(),
+            isCertain: () => broker.leaseValid && broker.waitsUntilCertain <= 0,
+            untilCertain: () => Promise.resolve(void broker.waitsUntilCertain--),
             whyInvalid: () => 'the scenario has ended the lease of this broker',
           },
           synced: () => (broker.syncs += 1),
@@ -386,6 +388,7 @@ export class PartitionWorld {
         image: EMPTY_IMAGE,
         epoch: undefined,
         leaseValid: true,
+        waitsUntilCertain: 0,
         listener: undefined,
         syncs: 0,
         manager,

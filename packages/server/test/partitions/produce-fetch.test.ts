@@ -529,6 +529,20 @@ describe('a fetch', () => {
       expect(await fetch(0)).toEqual(['LEADER_NOT_AVAILABLE']);
     }));
 
+  test.each([
+    [3, { offset: 0 }],
+    [4, { code: 'OFFSET_NOT_AVAILABLE' }],
+  ])('its start offset, if the heartbeat is %i waits late: %o', (waits, outcome) =>
+    single(async (world, client) => {
+      await client.produce(1, 'orders', values(1));
+      const broker = world.broker(1);
+      broker.waitsUntilCertain = waits;
+      const at = { topicId: world.topicId('orders'), partition: 0, leaderEpoch: -1 };
+      const query = { ...at, spec: 'earliest', upTo: 'committed' } as const;
+      expect(await broker.manager.offsetsFor([query])).toMatchObject([outcome]);
+    }),
+  );
+
   test('is woken when another broker takes over the partition', async () => {
     const world = new PartitionWorld();
     await world.run(async () => {
