@@ -217,24 +217,24 @@ export function* decideUnfence(
   command: UnfenceBroker,
   defaults: ClusterDefaults,
 ): Sweep<Decision<BrokerStateAnswer>> {
-  const { brokerId } = command;
-  const broker = current(image, command);
-  if (broker === undefined || !broker.fenced) return UNCHANGED;
-  const conditions = conditionsOf(image, new Map([[brokerId, 'eligible']]));
+  const brokers = [command, ...(command.others ?? [])]
+    .flatMap((named) => current(image, named) ?? [])
+    .filter(({ fenced }) => fenced);
+  if (brokers.length === 0) return UNCHANGED;
+  const conditions = conditionsOf(image, new Map(brokers.map(({ id }) => [id, 'eligible'])));
   const wanted: SweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
-    replicas.includes(brokerId) &&
+    brokers.some(({ id }) => replicas.includes(id)) &&
     (conditions(leader) !== 'eligible' || isDegraded(image, leader) || move !== undefined)
       ? { isr }
       : undefined;
-  const records = yield* sweep(image, defaults, { conditions, wanted }, [
-    {
-      kind: 'brokerState',
-      brokerId,
-      brokerEpoch: broker.epoch,
-      fenced: false,
-      shuttingDown: false,
-    },
-  ]);
+  const states = brokers.map(({ id, epoch }): BrokerStateRecord => ({
+    kind: 'brokerState',
+    brokerId: id,
+    brokerEpoch: epoch,
+    fenced: false,
+    shuttingDown: false,
+  }));
+  const records = yield* sweep(image, defaults, { conditions, wanted }, states);
   return { records, atomic: false, response: { changed: true } };
 }
 

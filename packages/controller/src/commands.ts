@@ -133,6 +133,8 @@ export interface FenceBrokers {
 
 export interface UnfenceBroker extends OfBroker {
   readonly kind: 'unfenceBroker';
+  /** Further brokers to unfence in the same decision, so that the elections choose among all of them. */
+  readonly others?: readonly OfBroker[];
 }
 
 /** Moves leaderships away from the broker and removes it from in-sync sets. Can be repeated. */

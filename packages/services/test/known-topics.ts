@@ -13,6 +13,7 @@ export const knownTopics = (image: () => ClusterImage, access: Access = new Acce
       isInformed: true,
       isCurrent: true,
       assertInformed: () => undefined,
+      untilFirstElections: () => Promise.resolve(),
       untilCurrent: () => Promise.resolve(),
     },
   });

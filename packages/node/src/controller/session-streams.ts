@@ -3,7 +3,8 @@
  * direction and the state of the broker in the other. `BrokerSessions` keeps track of time; this
  * file acts on it.
  *
- * - Unfence: a fenced broker sends a good heartbeat and has applied its own registration.
+ * - Unfence: a fenced broker sends a good heartbeat and has applied its own registration. While no
+ *   broker serves, it may wait for others to get that far (`controller/src/cold-start.ts`).
  * - A stream breaks: connect back at once. If the connection is refused, fence the broker at once. If it is
  *   accepted, wait for the session to expire: the process may be alive, or a new one may be about to register.
  * - Fence: no heartbeat for a session, or a disk that does not sync.
@@ -31,6 +32,7 @@ import type {
 import type { ErrorCode } from '@relevo/base/errors';
 import { sleep } from '@relevo/base/sleep';
 import { leadershipsToMove } from '@relevo/controller/broker-commands';
+import { coldStartWaitMs } from '@relevo/controller/cold-start';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { BrokerSessions } from '@relevo/controller/sessions';
@@ -112,6 +114,8 @@ interface Connection {
   readonly receivedMs: Map<number, number>;
   /** The number of heartbeats that wait for a majority to confirm that this controller leads. */
   unconfirmed: number;
+  /** Whether the broker's latest heartbeat qualifies it to be unfenced. */
+  isReady: boolean;
   wantsShutdown: boolean;
   released: boolean;
   /**
@@ -133,8 +137,6 @@ interface Stock {
    */
   readonly unheard: Set<BrokerId>;
   readonly gone: Gone[];
-  /** Brokers to unfence once the new controller knows which brokers are alive. */
-  readonly mayServe: Set<BrokerId>;
   readonly timer: TimerHandle;
 }
 
@@ -153,6 +155,8 @@ export class SessionStreams {
   #active = false;
   /** Set only while a newly elected controller is still finding out which brokers are alive. */
   #stock: Stock | undefined;
+  /** While no broker serves: when the first one was ready to be unfenced. */
+  #coldStartMs: number | undefined;
 
   constructor(deps: SessionStreamsDeps, options: SessionStreamsOptions) {
     this.#deps = deps;
@@ -168,6 +172,7 @@ export class SessionStreams {
     const { clock } = this.#deps;
     const image = this.#deps.image();
     this.#active = true;
+    this.#coldStartMs = undefined;
     this.#sessions.takeOver(image.brokers.values(), image.index, clock.monotonicMs());
     this.#takeStock([...image.brokers.values()].filter(({ fenced }) => !fenced));
     this.#schedule();
@@ -180,7 +185,6 @@ export class SessionStreams {
     const stock: Stock = {
       unheard,
       gone: [],
-      mayServe: new Set(),
       timer: timers.after(withinMs, () => this.#stockTaken(stock)),
     };
     this.#stock = stock;
@@ -211,11 +215,7 @@ export class SessionStreams {
     this.#stock = undefined;
     stock.timer.cancel();
     this.#fenceSilent(stock.gone);
-    const { brokers } = this.#deps.image();
-    for (const id of stock.mayServe) {
-      const broker = brokers.get(id);
-      if (broker !== undefined && this.#connections.has(id)) this.#unfence(broker);
-    }
+    this.#unfenceReady();
   }
 
   deactivate(error: () => Parameters<MessageStream<never>['cancel']>[0]): void {
@@ -269,7 +269,6 @@ export class SessionStreams {
       const connection = this.#connections.get(after.id);
       if (before?.epoch !== after.epoch) {
         this.#sessions.registered(after.id, after.epoch, delta.to, nowMs);
-        this.#stock?.mayServe.delete(after.id);
         this.#heardOf(after.id);
         if (connection !== undefined && connection.brokerEpoch !== after.epoch) {
           this.#refuse(connection, 'STALE_BROKER_EPOCH');
@@ -307,6 +306,7 @@ export class SessionStreams {
       lastCounted: 0,
       receivedMs: new Map(),
       unconfirmed: 0,
+      isReady: false,
       wantsShutdown: false,
       released: false,
       movedAt: undefined,
@@ -348,14 +348,15 @@ export class SessionStreams {
       nowMs,
     );
     connection.wantsShutdown ||= wantsShutdown;
+    connection.isReady = false;
     if (verdict === 'diskFailed') {
       const how = diskSyncMs < 0 ? 'failed' : `took ${diskSyncMs} ms`;
       this.#fence([{ broker, reason: `its disk does not sync: the last fsync ${how}` }]);
     } else if (connection.wantsShutdown) {
       this.#shutDown(connection, broker);
     } else if (counts && broker.fenced && this.#sessions.isCaughtUp(broker.id, broker.epoch)) {
-      if (this.#stock === undefined) this.#unfence(broker);
-      else this.#stock.mayServe.add(broker.id);
+      connection.isReady = true;
+      if (this.#stock === undefined) this.#unfenceReady();
     }
     this.#release();
     // Reply at once if this heartbeat did not renew the session, or if earlier replies are still
@@ -520,6 +521,8 @@ export class SessionStreams {
     const brokers = gone.flatMap(({ broker: { id, epoch }, reason }) => {
       const known = decided.get(id);
       if (known?.epoch !== epoch) return [];
+      const connection = this.#connections.get(id);
+      if (connection !== undefined) connection.isReady = false;
       if (!known.fenced) events.fencing(id, epoch, reason);
       return [{ brokerId: id, brokerEpoch: epoch }];
     });
@@ -527,11 +530,27 @@ export class SessionStreams {
     this.#run(proposals.execute({ kind: 'fenceBrokers', brokers }));
   }
 
-  #unfence(broker: BrokerImage): void {
-    const { proposals } = this.#deps;
-    if (proposals.speculative().brokers.get(broker.id)?.fenced !== true) return;
-    const { id, epoch } = broker;
-    this.#run(proposals.execute({ kind: 'unfenceBroker', brokerId: id, brokerEpoch: epoch }));
+  #unfenceReady(): void {
+    const { proposals, clock } = this.#deps;
+    if (!proposals.active) return;
+    const image = proposals.speculative();
+    const connected = [...this.#connections.values()];
+    const fenced = connected.filter((one) => image.brokers.get(one.brokerId)?.fenced === true);
+    const ready = fenced.filter(
+      (one) => one.isReady && this.#sessions.isCaughtUp(one.brokerId, one.brokerEpoch),
+    );
+    const [first, ...others] = ready.map((one) => ({
+      brokerId: one.brokerId,
+      brokerEpoch: one.brokerEpoch,
+    }));
+    if (first === undefined) return;
+    if (fenced.length === connected.length) {
+      const ids = ready.map((one) => one.brokerId);
+      this.#coldStartMs ??= clock.monotonicMs();
+      if (clock.monotonicMs() - this.#coldStartMs < coldStartWaitMs(image, ids)) return;
+    }
+    this.#coldStartMs = undefined;
+    this.#run(proposals.execute({ kind: 'unfenceBroker', ...first, others }));
   }
 
   #shutDown(connection: Connection, broker: BrokerImage): void {

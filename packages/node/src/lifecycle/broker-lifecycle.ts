@@ -23,7 +23,7 @@
 import { ApiError, errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerEpoch } from '@relevo/base/ids';
-import type { BrokerEpoch } from '@relevo/base/ids';
+import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type {
   Channel,
@@ -237,6 +237,10 @@ export class BrokerLifecycle {
   #lastInformed(): Sending | undefined {
     const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
     return isApplied ? this.#counted : this.#informed;
+  }
+
+  get brokerId(): BrokerId {
+    return this.#options.brokerId;
   }
 
   /** Whether this broker is surely unfenced, and has all metadata that the controller had at its last reply. */

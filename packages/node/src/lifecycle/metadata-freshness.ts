@@ -4,7 +4,9 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Timers } from '@relevo/base/ports';
+import { isUnfencingComplete } from '@relevo/controller/cold-start';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
 import type { ControllerAdminClient } from './admin-client.ts';
 import type { Lease } from '@relevo/replicas/lease';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
@@ -21,6 +23,7 @@ export class MetadataFreshness {
   /** The broker's session with the controller. Undefined if this node is not a broker. */
   readonly #lifecycle: BrokerLifecycle | undefined;
   #isInformed = false;
+  #firstElections: Promise<boolean> | undefined;
 
   readonly #controller: Pick<ControllerAdminClient, 'committedIndex'>;
   readonly #timers: Timers;
@@ -40,10 +43,16 @@ export class MetadataFreshness {
     this.#timers = deps.timers;
     this.#publisher = deps.publisher;
     this.#controller = deps.controller;
-    this.#lifecycle = deps.lifecycle;
+    const lifecycle = (this.#lifecycle = deps.lifecycle);
     // A broker counts as caught up with the metadata from the first time it is unfenced. Record
     // that at once, because the broker may be fenced again before anybody reads `isInformed`.
-    deps.lifecycle?.onFenced((fenced) => void (this.#isInformed ||= !fenced));
+    lifecycle?.onFenced((fenced) => {
+      if (fenced) return;
+      this.#isInformed = true;
+      this.#firstElections ??= this.#until((image) =>
+        isUnfencingComplete(image, lifecycle.brokerId),
+      );
+    });
   }
 
   /** False until this node has caught up with the cluster after its start. */
@@ -95,17 +104,22 @@ export class MetadataFreshness {
         `(${messageOf(error)})`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message, { cause: error });
     }
-    if (await this.#applied(index)) return;
+    if (await this.#until((image) => image.index >= index)) return;
     const message = 'this broker has not received the latest metadata in time: retry shortly';
     throw new ApiError('LEADER_NOT_AVAILABLE', message);
   }
 
   /**
-   * Waits until this node has applied the metadata up to `index`. Resolves with false after a
-   * timeout.
+   * Waits briefly for the elections that follow this broker's first unfencing. A client that got
+   * metadata in their middle would drop thousands of leaders, and have to ask again for each topic.
    */
-  #applied(index: number): Promise<boolean> {
-    if (this.#publisher.image().index >= index) return Promise.resolve(true);
+  async untilFirstElections(): Promise<void> {
+    await this.#firstElections;
+  }
+
+  /** Waits until this node's metadata meets a condition. Resolves with false after a timeout. */
+  #until(isMet: (image: ClusterImage) => boolean): Promise<boolean> {
+    if (isMet(this.#publisher.image())) return Promise.resolve(true);
     return new Promise((resolve) => {
       const end = (isReached: boolean): void => {
         unsubscribe();
@@ -114,7 +128,7 @@ export class MetadataFreshness {
       };
       const timer = this.#timers.after(CATCH_UP_MS, () => end(false));
       const unsubscribe = this.#publisher.subscribe((_, image) => {
-        if (image.index >= index) end(true);
+        if (isMet(image)) end(true);
       });
     });
   }

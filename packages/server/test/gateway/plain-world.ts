@@ -26,6 +26,7 @@ export const plainDeps = (
   codecs: simulatedCodecs,
   leaders: oldLeaders(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
   image: () => world.image,
+  untilFirstElections: () => Promise.resolve(),
   untilCurrent: () => Promise.resolve(),
   payloadChecks: createSchemas({ ...ports, image: () => world.image }).payloadChecks,
   topicDefaults: TOPIC_DEFAULTS,

@@ -90,7 +90,7 @@ export interface TopicsDeps {
   readonly controllerId: () => number | undefined;
   readonly freshness: Pick<
     MetadataFreshness,
-    'isInformed' | 'isCurrent' | 'assertInformed' | 'untilCurrent'
+    'isInformed' | 'isCurrent' | 'assertInformed' | 'untilCurrent' | 'untilFirstElections'
   >;
   /**
    * Returns the creator of missing topics, or undefined if `auto.create.topics.enable` is false.
@@ -203,6 +203,7 @@ export class Topics {
     const autoTopics = this.#deps.autoTopics?.();
     freshness.assertInformed();
     checkCount('topics', wanted?.length ?? 0);
+    await freshness.untilFirstElections();
     const missing = (wanted ?? []).filter(
       (one) => this.#errorOf(caller, one, this.#find(one), false) === 'LEADER_NOT_AVAILABLE',
     );
