@@ -68,12 +68,13 @@ def write_one():
 
 
 def read():
+    # The consumer stays open: librdkafka takes many seconds to close one with thousands of partitions.
+    global consumer
     consumer = Consumer(common | {'group.id': 'all', 'auto.offset.reset': 'earliest', 'enable.auto.commit': False})
     consumer.subscribe(sorted({topic for topic, _ in busy}))
     missing, end = set(acknowledged), time.monotonic() + limit_s
     while missing and time.monotonic() < end:
         missing -= {identity(message) for message in consumer.consume(10_000, 0.2) if not message.error()}
-    consumer.close()
     return len(missing)
 
 

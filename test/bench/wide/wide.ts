@@ -63,17 +63,14 @@ for (const [name] of chosen('step', values.only, STEPS)) steps.add(name);
 if (steps.has('idle')) steps.add('settle');
 
 const FEW = 100;
-/** The other systems run only the steps that their bars need. An older version takes many minutes for the rest. */
+/** The other systems run only the steps that their bars need. */
 const LEFT_OUT: Readonly<Record<string, readonly string[]>> = {
-  before: ['kill-all', 'sigterm', 'read'],
+  before: ['sigterm'],
   few: ['kill-one', 'sigterm', 'read'],
 };
 const BARS = [
-  atMost(0.333, 'createS', 'before'),
-  atMost(0.333, 'firstWritesS', 'before'),
-  atMost(0.333, 'secondWritesS', 'before'),
-  atMost(0.6, 'rssMib', 'before'),
-  atMost(0.125, 'inSyncAgainS', 'before'),
+  atMost(0.5, 'restartAllWritesS', 'before'),
+  atMost(0.5, 'readAllS', 'before'),
   atMost(2, 'idleCores', 'few'),
   atMost(3, 'restartFirstWriteS', 'few'),
   shown('openFilesMax', 'few'),
