@@ -56,3 +56,64 @@ test.each<[string, Send[], ProducerOptions, number, number[], number]>([
 ])('%s', async (_, sends, options, hangMs, arrivedMs, batches) => {
   expect(await arrivals(sends, options, hangMs)).toEqual({ arrivedMs, batches });
 });
+
+const ACK_MS = 4;
+
+/** Runs `load` for 300 ms, and then one awaited send. Brokers acknowledge after `ACK_MS`. */
+async function underLoad(
+  callers: number,
+  load: (send: () => Promise<void>, sleep: (ms: number) => Promise<void>) => Promise<void>,
+  options: ProducerOptions = {},
+) {
+  const latencies: number[] = [];
+  let batches = 0;
+  await onOrders(async (cluster, world) => {
+    cluster.ackMs = ACK_MS;
+    const producer = (await cluster.connect()).producer(options);
+    await producer.send({ topic: 'orders', partition: 0, value: '' });
+    const send = async (): Promise<void> => {
+      const sentMs = world.nowMs;
+      await producer.send({ topic: 'orders', partition: 0, value: '' });
+      latencies.push(world.nowMs - sentMs);
+    };
+    const endMs = world.nowMs + 300;
+    const call = async (): Promise<void> => {
+      while (world.nowMs < endMs) await load(send, (ms) => world.sleep(ms));
+    };
+    await Promise.all(Array.from({ length: callers }, call));
+    await producer.flush();
+    await send();
+    batches = cluster.produceRequests.length;
+  }, 3)();
+  const meanMs = latencies.reduce((sum, ms) => sum + ms) / latencies.length;
+  return { batches, meanMs, maxMs: Math.max(...latencies), lastMs: latencies.at(-1) };
+}
+
+const steadily: Parameters<typeof underLoad>[1] = (send, sleep) => {
+  void send();
+  return sleep(0.5);
+};
+
+test('callers that do not wait share a batch for two round trips, but a later lone send goes at once', async () => {
+  const { batches, meanMs, lastMs } = await underLoad(1, steadily);
+  expect(batches).toBeLessThan(300 / (2 * ACK_MS) + 3);
+  expect(meanMs).toBeLessThan(2.6 * ACK_MS);
+  expect(lastMs).toBeLessThan(ACK_MS + 1);
+});
+
+test('a fixed linger time gets no pause', async () => {
+  expect((await underLoad(1, steadily, { lingerMs: 2 })).meanMs).toBeLessThan(2 + ACK_MS + 1);
+});
+
+test.each([1, 20])('%i loops that await their sends get no pause', async (callers) => {
+  expect((await underLoad(callers, (send) => send())).maxMs).toBeLessThan(ACK_MS + 1);
+});
+
+test('pauses stop for loops that await other work between their sends', async () => {
+  let count = 0;
+  const { batches } = await underLoad(40, async (send, sleep) => {
+    await send();
+    await sleep(0.1 * (1 + (count++ % 17)));
+  });
+  expect(batches).toBeGreaterThan(300 / (ACK_MS + 1));
+});

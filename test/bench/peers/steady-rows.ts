@@ -48,7 +48,7 @@ async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise
     bars: [
       ...bars,
       ...['p50Ms', 'p99Ms', 'cores'].map((figure) => shown(figure, 'before')),
-      atMost(1.1, 'p50Ms', 'before'),
+      atMost(1.5, 'p50Ms', 'before'),
       atMost(0.6, 'cpuS', 'before'),
     ],
     keepsTopics: true,

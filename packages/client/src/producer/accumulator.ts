@@ -351,6 +351,7 @@ export class Accumulator {
       this.#expireAt(deadlineMs);
       return;
     }
+    this.#linger.recordAdded();
     this.#bufferedBytes += writer.append(key, value, headers, timestamp, handle);
     if (this.#waiting.isShortOfMemory) this.#grown.add(writer);
   }
