@@ -5,7 +5,7 @@
  * of 100 bytes, 200 at a time, and then works them off. Only what the server has confirmed counts. At the end, all servers
  * of a system get SIGKILL while jobs are added. That is not a power cut: the page cache survives it.
  *
- * Two warm-ups come first. Without --jobs, each system gets as many jobs as it adds and works off in about 8 s.
+ * Three warm-ups come first. Without --jobs, each system gets as many jobs as it adds and works off in about 8 s.
  *
  * --before   runs the brokers and the SDK of another version in place of NATS
  * --profile  runs only Relevo, and stores CPU profiles of its brokers and its client in the last round, for adding and for working
@@ -35,7 +35,7 @@ const { values } = parseArgs({
 });
 
 const rounds = Number(values.rounds ?? (values.quick ? 1 : 3));
-const WARM_UPS = values.quick ? 0 : 2;
+const WARM_UPS = values.quick ? 0 : 3;
 const ROUND_S = 8;
 const LEAST_OF_BEFORE = 0.95;
 const [RELEVO, BEFORE] = ['Relevo, 3 brokers, fsync', 'before, 3 brokers, fsync'];

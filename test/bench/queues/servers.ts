@@ -41,7 +41,7 @@ export async function startRelevo(
     brokers,
     settings,
     ownSessions: true,
-    cli: join(root, 'packages/cli/dist/main.js'),
+    cli: join(root, 'packages/cli/bin/launch.cjs'),
     nodeArguments: () => profiler,
   });
   // The profiler names its file after the last argument of its process.
