@@ -21,7 +21,7 @@ export const PREVIOUS_COMMIT: string = readFileSync(
 ).trim();
 
 /** The latest release with a lower metadata.version. Only an upgrade from there raises the level, and closes the way back. */
-export const LOWER_LEVEL_COMMIT = 'cb5b450030890d99026a2831e63e62ee348b0669';
+export const LOWER_LEVEL_COMMIT = 'c851b99b48838982267834c1a6b488fc7d0e25cb';
 
 const NOT_NEEDED: ReadonlySet<string> = new Set(['console', 'examples', 'simulation']);
 const RELATIVE_IMPORT = /((?:from |import[ (])"\.[^"]*)\.ts"/g;

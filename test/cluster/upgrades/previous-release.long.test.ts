@@ -8,7 +8,6 @@ import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
 import { until } from '../../lib/wait.ts';
 import { DELIVERY, readDelivery, recordDelivery } from '../../upgrade/delivery.ts';
 import {
-  LOWER_LEVEL_COMMIT,
   PREVIOUS_COMMIT,
   earlierVersion,
   hasCommit,
@@ -37,9 +36,9 @@ async function useEachBroker(cluster: TestCluster, step: string): Promise<void> 
   }
 }
 
-test
-  .skipIf(!hasCommit(LOWER_LEVEL_COMMIT))
-  .for([...new Set([PREVIOUS_COMMIT, LOWER_LEVEL_COMMIT])])(
+const RELEASE_0_2 = 'cb5b450030890d99026a2831e63e62ee348b0669';
+
+test.skipIf(!hasCommit(RELEASE_0_2)).for([PREVIOUS_COMMIT, RELEASE_0_2])(
   'groups, queues, moves, users and devices go on through a rolling upgrade from %s',
   { timeout: 400_000 },
   async (commit) => {
