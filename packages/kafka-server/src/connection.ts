@@ -35,7 +35,7 @@ import {
   responseFrame,
 } from '@relevo/kafka-protocol/frames';
 import type { RequestHeader } from '@relevo/kafka-protocol/frames';
-import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
+import { ApiVersionsApi, ListOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import { canonicalHost } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
@@ -55,6 +55,7 @@ import type { ClientThrottleDeps } from './client-throttle.ts';
 import { nameOf } from './door-metrics.ts';
 import type { DoorMetrics } from './door-metrics.ts';
 import { errorNumber } from './error-numbers.ts';
+import { OffsetBurst } from './offset-burst.ts';
 import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-protocol.ts';
 import type { Workarounds } from './workarounds.ts';
 
@@ -110,6 +111,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   readonly #socket: Socket;
   readonly #login: ClientLogin;
   readonly #throttle: ClientThrottle;
+  readonly #offsetBurst: OffsetBurst;
   readonly #turnstile: Turnstile;
   readonly #pipeline = Symbol('pipeline');
   readonly #deps: ConnectionDeps;
@@ -156,6 +158,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const onRevoked = ({ message }: ApiError): void => this.client.close(message);
     this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
     this.#throttle = new ClientThrottle(deps, () => this.#advance());
+    this.#offsetBurst = new OffsetBurst(deps, () => this.#advance());
     this.#turnstile = deps.threadBudget.turnstile(() => this.#advance());
     this.client = {
       login: this.#login,
@@ -234,6 +237,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     this.#hasEnded = true;
     this.#login.close();
     this.#throttle.close();
+    this.#offsetBurst.close();
     this.#silence?.cancel();
     for (const { isAnswered, stop, onSent } of this.#queue.splice(0)) {
       if (isAnswered) onSent?.();
@@ -326,6 +330,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     if (api.isPipelined !== true && frame.length > MESSAGE_BYTES_MAX) {
       throw new MalformedMessage(tooLarge(apiKey, frame.length));
     }
+    if (apiKey === ListOffsetsApi.key && this.client.isLibrdkafka === true)
+      this.#offsetBurst.arrived(this.#queue.length, this.#usedMs);
     const isReused =
       isOwn && api.isDoneWhenAnswered === true && this.client.onlyBroker === undefined;
     this.#queue.push({
@@ -378,6 +384,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     if (this.#isClosed || this.#hasEnded) return false;
     const { api } = next;
     if (api.isPipelined === true && this.#areProducersHeld) return false;
+    if (api.key === ListOffsetsApi.key && this.#offsetBurst.isPaused) return false;
     const isAmongItsKind = api.isPipelined === true && this.#queue[this.#started - 1]?.api === api;
     if (this.#unanswered > 0 && !isAmongItsKind) return false;
     const caller = this.#admit(next);

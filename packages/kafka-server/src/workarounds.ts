@@ -25,6 +25,8 @@ export const WORKAROUNDS = {
    * so the broker ends that Fetch early. See `connection.ts`.
    */
   interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
+  /** A consumer of thousands of partitions starts slowly if ListOffsets is answered at once. See `offset-burst.ts`. */
+  offset_burst: { clients: 'librdkafka 2.16', upstream: undefined },
   /** After OUT_OF_ORDER_SEQUENCE_NUMBER, the producer can write duplicates. See `sequence-gaps.ts`. */
   sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
   /**

@@ -7,6 +7,7 @@ import {
   API_VERSIONS,
   DoorWorld,
   HEARTBEAT,
+  LIST_OFFSETS,
   PRODUCE,
   REQUEST_BYTES_MAX,
   framed,
@@ -80,7 +81,12 @@ describe('versions', () => {
     const known = ApiVersionsResponseCodec.decode(next ?? new Uint8Array(0), 3);
     expect(known.errorCode).toBe(0);
     expect(known.apiKeys).toEqual(old.apiKeys);
-    expect(known.apiKeys.map(({ apiKey }) => apiKey)).toEqual([PRODUCE, HEARTBEAT, API_VERSIONS]);
+    expect(known.apiKeys.map(({ apiKey }) => apiKey)).toEqual([
+      PRODUCE,
+      LIST_OFFSETS,
+      HEARTBEAT,
+      API_VERSIONS,
+    ]);
   });
 });
 

@@ -5,6 +5,7 @@ import {
   ApiVersionsRequestCodec,
   apiVersionsRequest,
 } from '@relevo/kafka-protocol/gen/api-versions-request';
+import { ListOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   HeartbeatRequestCodec,
   heartbeatRequest,
@@ -14,6 +15,8 @@ import {
   HeartbeatResponseCodec,
   heartbeatResponse,
 } from '@relevo/kafka-protocol/gen/heartbeat-response';
+import { listOffsetsRequest } from '@relevo/kafka-protocol/gen/list-offsets-request';
+import { listOffsetsResponse } from '@relevo/kafka-protocol/gen/list-offsets-response';
 import {
   ProduceRequestCodec,
   produceRequest,
@@ -32,6 +35,7 @@ import { Connection } from '#compiled/connection';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
 export const PRODUCE = 0;
+export const LIST_OFFSETS = 2;
 export const HEARTBEAT = 12;
 export const API_VERSIONS = 18;
 export const REQUEST_BYTES_MAX = 2 * 1024 * 1024;
@@ -119,6 +123,10 @@ export class DoorWorld {
     const apis: ReadonlyMap<number, KafkaApi> = new Map(
       [
         this.#produce(),
+        apiWithCallback({
+          ...ListOffsetsApi,
+          serve: (_, __, respond) => timers.soon(() => respond(listOffsetsResponse())),
+        }),
         this.#heartbeat(),
         apiVersions({
           ...withoutSecurity(),
@@ -265,8 +273,13 @@ export class DoorClient {
     return requestFrame(HeartbeatRequestCodec, request, this.#header(HEARTBEAT, 4));
   }
 
-  apiVersions(): Uint8Array {
-    const request = apiVersionsRequest({ clientSoftwareName: 'test', clientSoftwareVersion: '1' });
+  listOffsets(): Uint8Array {
+    const { request, key } = ListOffsetsApi;
+    return requestFrame(request, listOffsetsRequest(), this.#header(key, 7));
+  }
+
+  apiVersions(clientSoftwareName = 'test'): Uint8Array {
+    const request = apiVersionsRequest({ clientSoftwareName, clientSoftwareVersion: '1' });
     return requestFrame(ApiVersionsRequestCodec, request, this.#header(API_VERSIONS, 3));
   }
 

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { errorNumber } from '#compiled/error-numbers';
 import { WORKAROUNDS, Workarounds } from '#compiled/workarounds';
 import { expect, test } from 'vitest';
+import { DoorWorld } from './door-world.ts';
 
 function counting(monotonicMs = () => 0) {
   const used: string[] = [];
@@ -39,6 +40,34 @@ test.each([
   expect(workarounds.offsetFetchError(errorNumber(code), call)).toBe(errorNumber(sent));
   expect(used).toEqual(uses);
 });
+
+test.each([
+  ['librdkafka', 1200, 1, 1],
+  ['librdkafka', 400, 1, 0],
+  ['librdkafka', 2, 600, 0],
+  ['apache-kafka-java', 1200, 1, 0],
+])('%s sends %i ListOffsets at once, %i times: %i pauses', (software, atOnce, times, pauses) =>
+  DoorWorld.run(async (door) => {
+    const client = await door.connect();
+    client.send(client.apiVersions(software));
+    let sent = 1;
+    for (const round of ['at first', 'after a rest']) {
+      await door.world.sleep(6_000);
+      let silentTenths = 0;
+      for (let time = 0; time < times; time++) {
+        client.send(Buffer.concat(Array.from({ length: atOnce }, () => client.listOffsets())));
+        sent += atOnce;
+        while (client.responses.length < sent && silentTenths < 50) {
+          const before = client.responses.length;
+          await door.world.sleep(100);
+          if (client.responses.length === before) silentTenths++;
+        }
+      }
+      expect(Math.round(silentTenths / 5), round).toBe(pauses);
+    }
+    expect(client.correlationIds).toEqual(Array.from({ length: sent }, (_, at) => at + 1));
+  }),
+);
 
 test('the manual lists each workaround with its clients and its upstream issue', () => {
   const page = readFileSync(
