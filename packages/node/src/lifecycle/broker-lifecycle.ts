@@ -146,6 +146,7 @@ export class BrokerLifecycle {
   /** The highest metadata log index that the controller has reported in a heartbeat reply. */
   #controllerIndex = 0;
   #certainWaiters: (() => void)[] = [];
+  #certainLimit: TimerHandle | undefined;
   /** When a heartbeat last reported a hung or failed disk. */
   #badDiskMs = -Infinity;
   #diskHangs = false;
@@ -259,11 +260,12 @@ export class BrokerLifecycle {
       if (this.#certainWaiters.length > 1) return;
       this.#heartbeatNow();
       const waitLimitMs = this.#options.sessionTimeoutMs / SILENT_PART;
-      this.#deps.timers.after(waitLimitMs, () => this.#tellCertain());
+      this.#certainLimit = this.#deps.timers.after(waitLimitMs, () => this.#tellCertain());
     });
   }
 
   #tellCertain(): void {
+    this.#certainLimit?.cancel();
     for (const resolve of this.#certainWaiters.splice(0)) resolve();
   }
 

@@ -40,3 +40,19 @@ test('not while its metadata is older than the answers to its heartbeats', () =>
     await cluster.create('invoices');
     await cluster.until('it is certain again', () => lifecycle.certain);
   }));
+
+test('a wait for certainty is not ended by the time limit of an earlier wait', () =>
+  withCertainBroker(async ({ world }, { lifecycle }) => {
+    let [isCertain, hasEnded] = [false, false];
+    Object.defineProperty(lifecycle, 'certain', { get: () => isCertain });
+    const earlier = lifecycle.untilCertain();
+    isCertain = true;
+    await earlier;
+    await world.sleep(300);
+    isCertain = false;
+    void lifecycle.untilCertain().then(() => (hasEnded = true));
+    await world.sleep(400);
+    expect(hasEnded).toBe(false);
+    await world.sleep(200);
+    expect(hasEnded).toBe(true);
+  }));
