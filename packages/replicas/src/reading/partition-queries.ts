@@ -135,13 +135,14 @@ export class PartitionQueries {
       const some = queries.slice(found.length, found.length + QUERIES_PER_TURN);
       found.push(...(await Promise.all(some.map((query) => this.#find(query, find)))));
     }
-    // A heartbeat that is merely late must not cause a refusal: with thousands of partitions,
-    // librdkafka takes many seconds to ask again.
-    if (!lease.isCertain() && lease.isValid() && attempt < ATTEMPTS_MAX)
-      return this.#findAll(queries, find, attempt + 1);
     // Check again that this broker may answer as the leader: the lookup may have taken long, or the
     // process may have been paused.
-    return found.map((outcome, at) => this.#stillTrue(queries[at], outcome));
+    const outcomes = found.map((outcome, at) => this.#stillTrue(queries[at], outcome));
+    // A heartbeat that is merely late must not cause a refusal: with thousands of partitions,
+    // librdkafka takes many seconds to ask again.
+    if (!lease.isCertain() && lease.isValidOrExtended() && attempt < ATTEMPTS_MAX)
+      return this.#findAll(queries, find, attempt + 1);
+    return outcomes;
   }
 
   async #find<Query extends LogQuery, Answer extends object>(

@@ -543,6 +543,23 @@ describe('a fetch', () => {
     }),
   );
 
+  test('its start offset, if the heartbeat becomes late between two checks of the lease', () =>
+    single(async (world, client) => {
+      await client.produce(1, 'orders', values(1));
+      const broker = world.broker(1);
+      let [waits, checks] = [0, 0];
+      // After the first wait, only one check finds the lease certain. The second wait renews it.
+      Object.defineProperty(broker, 'waitsUntilCertain', {
+        get: () => (waits === 1 ? checks++ : 0),
+        set() {
+          waits++;
+        },
+      });
+      const at = { topicId: world.topicId('orders'), partition: 0, leaderEpoch: -1 };
+      const query = { ...at, spec: 'earliest', upTo: 'committed' } as const;
+      expect(await broker.manager.offsetsFor([query])).toMatchObject([{ offset: 0 }]);
+    }));
+
   test('is woken when another broker takes over the partition', async () => {
     const world = new PartitionWorld();
     await world.run(async () => {
