@@ -94,10 +94,10 @@ const steadily: Parameters<typeof underLoad>[1] = (send, sleep) => {
   return sleep(0.5);
 };
 
-test('callers that do not wait share a batch for two round trips, but a later lone send goes at once', async () => {
+test('callers that do not wait share a batch for 1.5 round trips, but a later lone send goes at once', async () => {
   const { batches, meanMs, lastMs } = await underLoad(1, steadily);
-  expect(batches).toBeLessThan(300 / (2 * ACK_MS) + 3);
-  expect(meanMs).toBeLessThan(2.6 * ACK_MS);
+  expect(batches).toBeLessThan(300 / (1.5 * ACK_MS) + 3);
+  expect(meanMs).toBeLessThan(2 * ACK_MS);
   expect(lastMs).toBeLessThan(ACK_MS + 1);
 });
 

@@ -4,7 +4,8 @@
  *
  *     batches leave ──round trip──> all are acknowledged ──pause──> the next batches leave
  *
- * A pause is as long as the round trip. That halves the batches, and adds about half to the latency.
+ * A pause is half as long as the round trip, which saves a third of the batches. A whole round trip
+ * would save half, but it about doubles the measured latency.
  *
  * A pause would lower the throughput of callers that await their sends. Most such callers send in
  * the event-loop turn of an acknowledgement, and never get a pause. Callers that await other work
@@ -74,7 +75,7 @@ export class SendPause {
     const roundTripMs = clock.monotonicMs() - this.#sealedMs;
     if (this.#score <= 0 || roundTripMs < 1 || this.#recordsSinceSeal < RECORDS_MIN) return;
     if (this.#pausesToSkip-- > 0) return;
-    const timer = timers.after(Math.round(roundTripMs), () => {
+    const timer = timers.after(Math.round(roundTripMs / 2), () => {
       this.end();
       onOver();
     });
