@@ -7,11 +7,7 @@ import { connectInbox } from '../../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
 import { until } from '../../lib/wait.ts';
 import { DELIVERY, readDelivery, recordDelivery } from '../../upgrade/delivery.ts';
-import {
-  PREVIOUS_COMMIT,
-  earlierVersion,
-  hasCommit,
-} from '../../upgrade/earlier-version.ts';
+import { PREVIOUS_COMMIT, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
 import { MOVES, finishMoves, recordMoves } from '../../upgrade/moves.ts';
 import { LONG_SESSIONS, MQTT, readMqtt, recordMqtt } from '../../upgrade/mqtt.ts';
 import { OWNERS, recordOwners } from '../../upgrade/owners.ts';
