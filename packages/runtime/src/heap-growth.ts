@@ -5,7 +5,8 @@
  */
 import { PerformanceObserver, constants } from 'node:perf_hooks';
 import type { NodeGCPerformanceDetail, PerformanceEntry } from 'node:perf_hooks';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { heapLimitBytes } from './heap-limit.ts';
 
 type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail };
 
@@ -51,10 +52,35 @@ const allow = (percent: number): void => setFlagsFromString(`--heap-growing-perc
  */
 const FREE_BUFFERS_EARLY = '--scavenger-max-new-space-capacity-mb=8';
 
+/** The largest young generation that V8 chooses on Node.js 24. Earlier versions stay at a quarter of it. */
+const YOUNG_BYTES_MAX = 128 * 2 ** 20;
+/** The young generation may grow to this fraction of the old generation's limit. */
+const YOUNG_SHARE_MAX = 1 / 4;
+
+/**
+ * Keeps the young generation small beside a low `--max-old-space-size`. If its objects might not
+ * fit into the old generation, V8 runs only full collections, and the broker misses heartbeats.
+ * The maximum size cannot be set after the start, so this switches the growth off and on.
+ */
+function limitYoungGeneration(): void {
+  const bytesMax = YOUNG_SHARE_MAX * heapLimitBytes();
+  if (bytesMax >= YOUNG_BYTES_MAX) return;
+  let mayDouble = true;
+  const review = (): void => {
+    const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space');
+    const hasRoom = 2 * (young?.space_size ?? 0) <= bytesMax;
+    if (hasRoom !== mayDouble) setFlagsFromString(`--semi-space-growth-factor=${hasRoom ? 2 : 1}`);
+    mayDouble = hasRoom;
+  };
+  review();
+  new PerformanceObserver(review).observe({ entryTypes: ['gc'] });
+}
+
 /** Starts adapting V8's heap growth to the load. Call it once, when a broker process starts. */
 export function adaptHeapGrowth(): void {
   const growth = new HeapGrowth();
   allow(QUIET_GROWTH);
+  if (Number.parseInt(process.versions.node, 10) >= 24) limitYoungGeneration();
   // V8 prints an error for a flag that it does not know.
   if (process.versions.node.startsWith('24.')) setFlagsFromString(FREE_BUFFERS_EARLY);
   new PerformanceObserver((list) => {

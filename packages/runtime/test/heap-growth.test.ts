@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { HeapGrowth } from '@relevo/runtime/heap-growth';
 import { expect, test } from 'vitest';
 
@@ -24,4 +25,25 @@ test('loading state does not make a broker busy', () => {
 test('a large heap does not grow fourfold', () => {
   expect(heap()(200, times(12, 160))).toBe(100);
   expect(heap()(200, times(12, 800))).toBe(35);
+});
+
+test('the young generation stays small beside a small heap, and V8 knows all flags', () => {
+  const program = `
+    import { setImmediate as nextTurn } from 'node:timers/promises';
+    import { getHeapSpaceStatistics } from 'node:v8';
+    import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
+    adaptHeapGrowth();
+    const recent = [];
+    for (let count = 0; count < 2e6; count++) {
+      recent[count % 2e5] = { list: [count] };
+      if (count % 2000 === 0) await nextTurn();
+    }
+    console.log(getHeapSpaceStatistics().find((one) => one.space_name === 'new_space').space_size);`;
+  const { stdout, stderr } = spawnSync(
+    process.execPath,
+    ['--max-old-space-size=96', '--input-type=module', '--eval', program],
+    { cwd: import.meta.dirname, encoding: 'utf8' },
+  );
+  expect(stderr).toBe('');
+  expect(Number.parseInt(stdout, 10) / 2 ** 20).toBeLessThanOrEqual(32);
 });
