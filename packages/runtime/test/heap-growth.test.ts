@@ -33,10 +33,11 @@ test('the young generation stays small beside a small heap, and V8 knows all fla
     import { getHeapSpaceStatistics } from 'node:v8';
     import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
     adaptHeapGrowth();
+    const numbers = Array.from({ length: 1000 }, () => 0);
     const recent = [];
-    for (let count = 0; count < 2e6; count++) {
-      recent[count % 2e5] = { list: [count] };
-      if (count % 2000 === 0) await nextTurn();
+    for (let count = 0; count < 3e4; count++) {
+      recent[count % 2000] = numbers.slice();
+      if (count % 50 === 0) await nextTurn();
     }
     console.log(getHeapSpaceStatistics().find((one) => one.space_name === 'new_space').space_size);`;
   const { stdout, stderr } = spawnSync(
