@@ -22,6 +22,7 @@ const LISTINGS = [
   'listGroups',
   'listSubjects',
   'listQueues',
+  'listSchedules',
   'listTransactions',
 ];
 
@@ -103,6 +104,7 @@ function sample(
     broker: 1,
     partition: 0,
     offset: 0,
+    delayMs: 1000,
     partitions: 2,
     replicas: [1],
     to: 'latest',
