@@ -71,7 +71,7 @@ async function lateRebalance(drill: Drill): Promise<void> {
   await drill.world.sleep(200);
   // Cut all links between the brokers, so that no controller can replace the isolated coordinator.
   const cuts = drill.cluster.ids.map((id) => drill.cut(id, (id + 1) % 3));
-  await drill.world.sleep(4_000);
+  await drill.world.sleep(8_000);
   for (const repair of cuts) repair();
   await drill.within('the rebalance ends', joined);
 }
