@@ -87,7 +87,7 @@
         const stableEndOf = (partition: Partition): number => partition.lastStableOffset;
       wrong: |-
         const stableEndOf = (partition: Partition): number => partition.highWatermark;
-  caughtBy: { scenario: swarm, profile: archive, seed: 10 }
+  caughtBy: { scenario: swarm, profile: archive, seed: 13 }
   says: B1|B2|G1a
 
 - name: watermarks-not-held

@@ -34,7 +34,7 @@
         file.syncTo(end)
       wrong: |-
         file.syncTo(0)
-  caughtBy: { scenario: swarm, seed: 1 }
+  caughtBy: { scenario: swarm, seed: 2 }
   says: P3|P6
 
 - name: round-during-sync

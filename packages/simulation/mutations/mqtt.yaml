@@ -28,7 +28,7 @@
         batch.producer,
       wrong: |-
         producer,
-  caughtBy: { scenario: swarm, profile: mqtt, seed: 24 }
+  caughtBy: { scenario: swarm, profile: mqtt, seed: 1 }
   says: 'D2: .* in the log|D6: .* has 2'
 
 - name: mqtt-queued-is-sent

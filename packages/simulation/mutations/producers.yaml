@@ -34,7 +34,7 @@
         if (!isGuard(latest) || (latest === guard && failure === undefined)) return latest;
       wrong: |-
         if (!isGuard(latest) || failure === undefined) return latest;
-  caughtBy: { scenario: transactions, seed: 14 }
+  caughtBy: { scenario: transactions, seed: 6 }
   says: hanging-transaction|are in one transaction
 
 - name: expiry-ignores-markers
@@ -119,7 +119,7 @@
         if (known === undefined) continue;
       wrong: |-
         continue;
-  caughtBy: { scenario: transactions, seed: 3 }
+  caughtBy: { scenario: transactions, seed: 4 }
   says: liveness
 
 - name: producer-id-to-come-taken

@@ -68,7 +68,7 @@
         if (free.length < spans.length || isStale) return false;
       wrong: |-
         if (free.length < spans.length) return false;
-  caughtBy: { scenario: swarm, profile: services, seed: 2 }
+  caughtBy: { scenario: swarm, profile: services, seed: 1 }
   says: H2
 
 - name: send-numbers-ignored
