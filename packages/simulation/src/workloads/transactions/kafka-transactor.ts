@@ -50,6 +50,7 @@ export class KafkaTransactor implements Transactor {
   #endAgain: (() => Promise<unknown>) | undefined;
   #claim: Claim;
   #needsEpoch = true;
+  #endsSent = 0;
   isFenced = false;
 
   constructor(actor: Actor, version: 1 | 2) {
@@ -103,6 +104,7 @@ export class KafkaTransactor implements Transactor {
 
   async #write(at: TopicPartition, records: readonly NewRecord[]): Promise<number[] | undefined> {
     const claim = this.#claim;
+    const endsBefore = this.#endsSent;
     const name = partitionName(at.topic, at.partition);
     if (this.#version === 1) {
       const added = this.#added.get(name) ?? this.#calls.addPartition(claim, at);
@@ -118,6 +120,8 @@ export class KafkaTransactor implements Transactor {
     const { baseOffset } = answer.response;
     this.#copy(async () => {
       const copy = await this.#otherCalls.produce(claim, at, batch);
+      // A broker refuses a repeated batch whose transaction has ended: see `repeat-checks.ts`.
+      if (copy.error === 'OUT_OF_ORDER_SEQUENCE_NUMBER' && this.#endsSent > endsBefore) return;
       if (!this.#succeeds('a copy of Produce', copy) || copy.response.baseOffset === baseOffset)
         return;
       throw new Error(
@@ -132,6 +136,7 @@ export class KafkaTransactor implements Transactor {
 
   async #end(commits: boolean): Promise<Outcome> {
     const claim = this.#claim;
+    this.#endsSent++;
     const answer = await this.#otherCalls.end(claim, commits);
     if (this.#succeeds('EndTxn', answer)) {
       if (this.#version === 2) {
