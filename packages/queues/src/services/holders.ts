@@ -44,6 +44,10 @@ export class Holders {
     const key = keyOf(holder);
     const earlier = this.#connected.get(key);
     if (resumes && earlier === undefined && !this.#away.has(key)) {
+      // A broker that has just restarted may still be listed as the leader. A final refusal would
+      // make the worker drop the jobs that it is about to claim at the next one.
+      if (!this.#deps.partitions.hasLease())
+        throw new ApiError('LEADER_NOT_AVAILABLE', 'this broker does not serve now: retry shortly');
       const message = `the jobs of "${holder.member}" were released: the worker was away for too long, or the broker has restarted`;
       throw new ApiError('INVALID_RECORD_STATE', message);
     }
