@@ -379,3 +379,21 @@ test(
     { 'group.consumer.disconnect.grace.ms': '20000' },
   ),
 );
+
+test(
+  'only a broker with a lease tells an unknown worker that its jobs are released',
+  queueScenario(async (scene) => {
+    const open = openLeaderWork({ group: 'crew', topics: ['jobs'], holder: 'a/1', resumes: true });
+    const resume = async (name: string) => {
+      const { say, ends } = await call(scene, QueuesService.workAtLeader, name);
+      await say(leaderWorkRequest({ open }));
+      return ends;
+    };
+    await Promise.all([kill(scene, 1), kill(scene, 2)]);
+    await scene.world.sleep(5000);
+    expect(await resume('early')).toEqual(['LEADER_NOT_AVAILABLE']);
+    await scene.cluster.start([1, 2]);
+    await scene.world.sleep(3000);
+    expect(await resume('late')).toEqual(['INVALID_RECORD_STATE']);
+  }, 3),
+);
