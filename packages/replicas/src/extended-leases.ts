@@ -41,6 +41,8 @@ export class ExtendedLeases {
   readonly #witnesses = new Map<BrokerId, EpochWitness>();
   #timer: TimerHandle | undefined;
   #wasUnconfirmed = false;
+  /** The metadata index at which followers were last asked. */
+  #roundIndex = 0;
 
   constructor(sessionTimeoutMs: number, deps: ExtendedLeasesDeps) {
     this.#sessionTimeoutMs = sessionTimeoutMs;
@@ -58,6 +60,7 @@ export class ExtendedLeases {
     if (leftMs > 0) this.#wasUnconfirmed = false;
     if (this.#timer !== undefined || leftMs > FIRST_ROUND_PART * this.#sessionTimeoutMs) return;
     this.#wasUnconfirmed = leftMs <= 0 && this.#isUnconfirmed();
+    this.#roundIndex = this.#deps.image().index;
     this.#askAll();
     this.#timer = timers.after(this.#sessionTimeoutMs / ROUNDS_PER_SESSION, () => {
       this.#timer = undefined;
@@ -72,7 +75,9 @@ export class ExtendedLeases {
 
   /** Whether the lease has expired and no follower confirms this broker as leader, so it is probably fenced. */
   get isIsolated(): boolean {
-    return this.#wasUnconfirmed && !this.#deps.lease.isValidOrExtended();
+    const { image, lease } = this.#deps;
+    // Metadata that has arrived since the last round shows that the broker is not cut off.
+    return this.#wasUnconfirmed && image().index === this.#roundIndex && !lease.isValidOrExtended();
   }
 
   /** Whether followers have recently confirmed this broker as leader, so it may serve without the controller. */
