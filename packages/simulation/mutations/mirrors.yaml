@@ -28,7 +28,7 @@
         publish: 'frozen', progress: 'frozen'
       wrong: |-
         publish: 'frozen'
-  caughtBy: { scenario: swarm, profile: sites, seed: 1 }
+  caughtBy: { scenario: swarm, profile: sites, seed: 16 }
   says: 'repeated:'
 
 - name: torn-transaction-unsaved

@@ -6,7 +6,7 @@
         if (mustStore) {
       wrong: |-
         if (false) {
-  caughtBy: { scenario: swarm, profile: mqtt, seed: 79 }
+  caughtBy: { scenario: swarm, profile: mqtt, seed: 107 }
   says: 'D2: \S+ gets'
 
 - name: mqtt-packet-ids-forgotten
