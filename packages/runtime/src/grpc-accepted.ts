@@ -11,17 +11,23 @@ interface AcceptedOptions {
   readonly clients: ConnectionLimiter;
   /** The limit of concurrent streams that the HTTP/2 session announced when it began. */
   readonly announced: number;
+  /** Destroys the socket. The session would first wait until its writes are done. */
+  readonly disconnect: () => void;
 }
 
 export class AcceptedConnection {
   readonly origin: Origin;
   readonly holds: ConnectionHolds = new ConnectionHolds();
+  readonly closed: Promise<void>;
   readonly #session: ServerHttp2Session;
   readonly #clients: ConnectionLimiter;
   #announced: number;
   #hasClusterCalls = false;
 
-  constructor(session: ServerHttp2Session, { origin, clients, announced }: AcceptedOptions) {
+  constructor(
+    session: ServerHttp2Session,
+    { origin, clients, announced, disconnect }: AcceptedOptions,
+  ) {
     this.origin = origin;
     this.#session = session;
     this.#clients = clients;
@@ -35,10 +41,12 @@ export class AcceptedConnection {
         if (this.holds.outlast(silentMs)) return;
         pings.stop();
         session.destroy();
+        disconnect();
       },
     });
     pings.use(session);
     session.once('close', () => pings.stop());
+    this.closed = new Promise((resolve) => session.once('close', resolve));
     this.#announce();
   }
 

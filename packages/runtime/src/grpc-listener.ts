@@ -3,7 +3,7 @@
  * streams, which read ahead and limit their buffers by message count instead of by bytes.
  */
 import { constants } from 'node:http2';
-import type { ServerHttp2Session } from 'node:http2';
+import type { Http2Session, ServerHttp2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import {
   Metadata,
@@ -81,8 +81,8 @@ export class GrpcListener implements Listener {
   readonly #logger: Logger;
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
-  /** The state of each accepted connection, by its HTTP/2 session. */
-  readonly #accepted = new WeakMap<object, AcceptedConnection>();
+  /** The state of each open connection, by its HTTP/2 session. */
+  readonly #accepted = new Map<Http2Session | undefined, AcceptedConnection>();
   /** The limit of concurrent streams that each new HTTP/2 session announces to its peer. */
   readonly #announced: number;
   /** Set only while a socket is injected into grpc-js. It tells `#onSession` where that socket comes from. */
@@ -186,8 +186,11 @@ export class GrpcListener implements Listener {
 
   #onSession(session: ServerHttp2Session): void {
     const origin = this.#injected ?? { host: hostOf(session.socket.remoteAddress) };
-    const options = { origin, clients: this.#clients, announced: this.#announced };
+    const peer = peerOf(session.socket);
+    const disconnect = (): void => this.#disconnect(peer);
+    const options = { origin, clients: this.#clients, announced: this.#announced, disconnect };
     this.#accepted.set(session, new AcceptedConnection(session, options));
+    session.once('close', () => this.#accepted.delete(session));
     session.setLocalWindowSize(WINDOW_BYTES);
     // Ignore session errors, such as invalid HTTP/2 data. They end only this one connection.
     session.on('error', () => undefined);
@@ -209,7 +212,7 @@ export class GrpcListener implements Listener {
     if (route === undefined) return new ServerInterceptingCall(call);
     return new TakenCall(call, () => {
       const address = call.getPeer();
-      const connection = this.#accepted.get(http2StreamOf(call).session ?? call);
+      const connection = this.#accepted.get(http2StreamOf(call).session);
       const context: CallContext = {
         address,
         origin: connection?.origin ?? { host: hostOf() },
@@ -235,9 +238,7 @@ export class GrpcListener implements Listener {
           connection?.holds.release(taken);
           this.#clients.release(address, audience);
         },
-        disconnect: () => {
-          for (const socket of this.#sockets) if (peerOf(socket) === address) socket.destroy();
-        },
+        disconnect: () => this.#disconnect(address),
       });
       this.#calls.add(taken);
       taken.start(this.#arrivals[audience]);
@@ -260,8 +261,14 @@ export class GrpcListener implements Listener {
 
   /** Stops listening; resolves when the last connection is closed. */
   async #shutdown(): Promise<void> {
-    const closed = new Promise<void>((resolve) => this.#server.tryShutdown(() => resolve()));
-    await Promise.all([closed, this.#leave()]);
+    // grpc-js never calls back if a session is already destroyed, but has not closed yet.
+    this.#server.tryShutdown(() => undefined);
+    const closed = [...this.#accepted.values()].map((connection) => connection.closed);
+    await Promise.all([...closed, this.#leave()]);
+  }
+
+  #disconnect(peer: string): void {
+    for (const socket of this.#sockets) if (peerOf(socket) === peer) socket.destroy();
   }
 
   #cut(): void {

@@ -1,5 +1,9 @@
 import { once } from 'node:events';
-import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2';
+import {
+  connect as connectHttp2,
+  constants as http2Constants,
+  createServer as createHttp2Server,
+} from 'node:http2';
 import type { Settings } from 'node:http2';
 import { createServer, connect as connectTcp } from 'node:net';
 import type { AddressInfo } from 'node:net';
@@ -430,6 +434,30 @@ describe('streams', () => {
     void listener.close(50).then(() => (closed = true));
     await vi.waitFor(() => expect(closed).toBe(true), 20_000);
     idle.destroy();
+  });
+
+  test('a listener can close at the moment when a connection breaks', async () => {
+    let [isOpen, isClosed] = [false, false];
+    const listener = await transport.listen(LOCAL, [
+      route(echoStream, () => {
+        isOpen = true;
+        return {
+          onMessage: () => undefined,
+          onEnd: () => void listener.close(0).then(() => (isClosed = true)),
+        };
+      }),
+    ]);
+    const session = connectHttp2(`http://${listener.address}`).on('error', () => undefined);
+    onTestFinished(() => session.destroy());
+    const headers = {
+      ':method': 'POST',
+      ':path': echoStream.path,
+      'content-type': 'application/grpc',
+    };
+    session.request(headers).on('error', () => undefined);
+    await vi.waitFor(() => expect(isOpen).toBe(true), 20_000);
+    session.goaway(http2Constants.NGHTTP2_INTERNAL_ERROR);
+    await vi.waitFor(() => expect(isClosed).toBe(true), 20_000);
   });
 
   test('a handler that throws ends the stream with its error', async () => {
