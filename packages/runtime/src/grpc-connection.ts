@@ -11,7 +11,8 @@
  */
 import type { Http2Session } from 'node:http2';
 import { isIP, isIPv6 } from 'node:net';
-import { Channel as GrpcChannel, connectivityState, credentials } from '@grpc/grpc-js';
+import type { Socket } from 'node:net';
+import { Channel as GrpcChannel, connectivityState } from '@grpc/grpc-js';
 import type { HostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import { credentialsWith, withoutRetryBuffer } from './grpc-internals.ts';
@@ -20,6 +21,7 @@ import {
   CONNECT_TIMEOUT_MS,
   KEEPALIVE_INTERVAL_MS,
   REDIAL_MS,
+  RESET_TIMEOUT_MS,
   SILENCE_MS,
 } from './grpc-options.ts';
 import { Watchdog } from './grpc-watchdog.ts';
@@ -61,6 +63,7 @@ export class GrpcConnection {
   readonly #peer: HostPort;
   readonly #options: ConnectionOptions;
   readonly #calls: Set<Call> = new Set();
+  readonly #sockets: Set<Socket> = new Set();
   readonly #connectTimer: NodeJS.Timeout;
   readonly #redialTimer: NodeJS.Timeout;
   #silenceTimer: NodeJS.Timeout | undefined;
@@ -129,7 +132,7 @@ export class GrpcConnection {
     this.#calls.delete(call);
     if (this.#calls.size > 0) return;
     this.#connectTimer.unref();
-    if (this.#ended) this.#watchdog?.stop();
+    if (this.#ended) this.#release();
   }
 
   /** Sets the connection's HTTP/2 session. A call must supply it, since grpc-js exposes it only on calls. */
@@ -147,9 +150,20 @@ export class GrpcConnection {
     this.#ended = true;
     this.#stopDialling();
     clearTimeout(this.#silenceTimer);
-    if (this.#calls.size === 0) this.#watchdog?.stop();
+    if (this.#calls.size === 0) this.#release();
     this.#connected?.channel.close();
     this.#connected = undefined;
+  }
+
+  /**
+   * Cleans up after the last call. HTTP/2 closes a socket only when its writes are done, so a peer
+   * that reads nothing would keep it open, and the process alive.
+   */
+  #release(): void {
+    this.#watchdog?.stop();
+    for (const socket of this.#sockets)
+      setTimeout(() => socket.destroy(), RESET_TIMEOUT_MS).unref();
+    this.#sockets.clear();
   }
 
   #fail(why: string): void {
@@ -192,9 +206,11 @@ export class GrpcConnection {
     const { host, port } = this.#peer;
     const named = userAgent !== undefined && { 'grpc.primary_user_agent': userAgent };
     const options = { ...CHANNEL_OPTIONS, ...named, 'grpc.default_authority': this.#address };
-    const security = tls
-      ? credentialsWith((socket) => tls(socket, host))
-      : credentials.createInsecure();
+    const security = credentialsWith(tls !== undefined, async (plain) => {
+      const socket = tls === undefined ? plain : await tls(plain, host);
+      this.#sockets.add(socket);
+      return socket.once('close', () => this.#sockets.delete(socket));
+    });
     const channel = new GrpcChannel(
       `dns:${isIPv6(ip) ? `[${ip}]` : ip}:${port}`,
       security,

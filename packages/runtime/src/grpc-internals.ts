@@ -40,15 +40,18 @@ export function withoutRetryBuffer(channel: Channel): void {
 }
 
 /**
- * Creates gRPC credentials whose TLS handshake is done by the callback `secure`. The built-in
- * credentials of grpc-js lack some TLS options, and their certificates cannot be replaced.
+ * Creates gRPC credentials that pass each new socket through `prepare`, which does the TLS handshake if `isSecure`.
+ * The built-in credentials of grpc-js hide the socket, lack some TLS options, and their certificates cannot be replaced.
  */
-export function credentialsWith(secure: (socket: Socket) => Promise<Socket>): ChannelCredentials {
+export function credentialsWith(
+  isSecure: boolean,
+  prepare: (socket: Socket) => Promise<Socket>,
+): ChannelCredentials {
   return new (class extends ChannelCredentials {
-    override _isSecure = (): boolean => true;
+    override _isSecure = (): boolean => isSecure;
     override _equals = (other: ChannelCredentials): boolean => other === this;
     override _createSecureConnector: ChannelCredentials['_createSecureConnector'] = () => ({
-      connect: async (socket) => ({ socket: await secure(socket), secure: true }),
+      connect: async (socket) => ({ socket: await prepare(socket), secure: isSecure }),
       waitForReady: () => Promise.resolve(),
       getCallCredentials: () => CallCredentials.createEmpty(),
       destroy: () => undefined,

@@ -1,13 +1,15 @@
 /** Kills and freezes real server processes, and checks how fast the client notices. */
 import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Channel, RpcError } from '@relevo/base/ports';
 import { ClientTimers } from '@relevo/runtime/clock';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
-import { afterEach, expect, test } from 'vitest';
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { echo, echoStream } from './transport-peer.ts';
 
 const PEER = fileURLToPath(new URL('./transport-peer.ts', import.meta.url));
@@ -61,6 +63,28 @@ test('SIGKILL of the server ends its streams', async () => {
     child.kill('SIGKILL');
     expect(await ended).toMatchObject({ status: 'UNAVAILABLE' });
   }
+});
+
+test('a closed channel leaves no socket behind, although a frozen server reads nothing', async () => {
+  const { child, address } = await start('127.0.0.1:0');
+  const sockets: Socket[] = [];
+  const note = (message: unknown): void =>
+    void sockets.push((message as { socket: Socket }).socket);
+  subscribe('net.client.socket', note);
+  onTestFinished(() => void unsubscribe('net.client.socket', note));
+  const channel = dial(address);
+  await openStream(channel);
+  const socket = sockets.find(({ remotePort }) => address.endsWith(`:${remotePort}`));
+  child.kill('SIGSTOP');
+  // More than the kernel buffers. A write that never completes would keep the process from exiting.
+  const events = { onMessage: () => undefined, onEnd: () => undefined };
+  for (let i = 0; i < 4; i++) channel.open(echoStream, events).send('x'.repeat(4 << 20));
+  await vi.waitFor(
+    () => expect(process.getActiveResourcesInfo()).toContain('SimpleWriteWrap'),
+    20_000,
+  );
+  channel.close();
+  await vi.waitFor(() => expect(socket?.destroyed).toBe(true), 20_000);
 });
 
 test('a dead address is refused each time, and reached by the first call after it is back', async () => {
