@@ -131,6 +131,7 @@ interface CommittedOffset {
 export interface LocalGroups {
   readonly list: () => Promise<{ readonly groups: readonly { readonly group: string }[] }>;
   readonly locate: (group: string) => Promise<LocatedCoordinator>;
+  /** A share group has none. */
   readonly committedOffsets: (group: string) => Promise<readonly CommittedOffset[]>;
   /** Evicts the consumers of these topics from the selected groups. Consumers that still run will rejoin. */
   readonly removeReaders: (

@@ -100,6 +100,17 @@ test('a rule for many groups covers only those that the mirror brings', async ()
     expect(report).toMatch(/copied only for.*group \*.*group b\*.*group cr\*/);
 });
 
+test('a queue whose topic is gone does not hold up the rules of a mirror', async () => {
+  await shared.create('b.gone');
+  await shared.work('admin', 'idle', 'b.gone', 'secret', 'accept');
+  await shared.admin.deleteTopic('b.gone');
+  await old.create('ida.in');
+  await old.admin.security.allow({ user: 'ida', consume: 'ida.in', group: 'id*' });
+  await mirror(shared, 'idle', from('ida.in'));
+  await shared.promote('idle');
+  expect(await rulesOf(shared, 'ida')).toContain('read topic ida.in');
+});
+
 test("a rule covers neither another team's transactional ids nor its future subjects", async () => {
   await old.create('tom.in');
   await transact(shared, 'admin', 'payer', 'b.jobs');

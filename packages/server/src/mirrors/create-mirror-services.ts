@@ -56,7 +56,12 @@ export function createMirrorServices(deps: Deps): MirrorServices {
       list: () => groups.list(),
       locate: (group) => groups.locate(group),
       committedOffsets: (group) =>
-        groups.call('fetchOffsets', { group, topics: undefined, ...NO_MEMBER }),
+        groups
+          .call('fetchOffsets', { group, topics: undefined, ...NO_MEMBER })
+          .catch((error: unknown) => {
+            if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return [];
+            throw error;
+          }),
       removeReaders: (topics, selectsGroup) => removeReaders(groups, topics, selectsGroup),
       beginOffsetRound: (partition, round) => groups.beginOffsetRound(partition, round),
       copyOffsets: (copy) => groups.callHere('copyOffsets', copy),
