@@ -29,7 +29,16 @@ import { atExit } from '../../lib/at-exit.ts';
 import { freeStartPort } from '../../lib/ports.ts';
 import { MINIO, startMinio } from '../../lib/servers/minio.ts';
 import { until } from '../../lib/wait.ts';
-import { COMMAND_TIMEOUT_MS, bytesIn, gitAddress, must, renamed, report, run } from './steps.ts';
+import {
+  COMMAND_TIMEOUT_MS,
+  GIT_INSTALL_TIMEOUT_MS,
+  bytesIn,
+  gitAddress,
+  must,
+  renamed,
+  report,
+  run,
+} from './steps.ts';
 
 const PROGRAMS = import.meta.dirname;
 const TARBALLS = join(ROOT, 'dist');
@@ -160,7 +169,7 @@ async function installFromGit(): Promise<string> {
   const args = ['install', '--no-audit', '--no-fund', ZOD, gitAddress(home)];
   const installing = promisify(execFile)('npm', args, {
     cwd: project,
-    timeout: 2 * COMMAND_TIMEOUT_MS,
+    timeout: GIT_INSTALL_TIMEOUT_MS,
   });
   const cancel = atExit(() => void installing.child.kill());
   // Warnings are expected: npm 11 names the script `prepare` of every package from git.

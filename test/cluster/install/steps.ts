@@ -7,6 +7,8 @@ import { environmentForDownloads } from '../../lib/extra-authorities.ts';
 import { ROOT } from '../../lib/paths.ts';
 
 export const COMMAND_TIMEOUT_MS = 300_000;
+/** For a package from git, npm installs all tools and builds the workspace. */
+export const GIT_INSTALL_TIMEOUT_MS = 600_000;
 
 /** In the package from git, the libraries have other names. */
 export const renamed = (source: string): string => source.replaceAll("'@relevo/", "'relevo/");
@@ -23,13 +25,18 @@ export function gitAddress(home: string): string {
 }
 
 /** Runs a command to its end and returns all that it prints. Throws if it fails. */
-export function run(cwd: string, command: string | string[], more: NodeJS.ProcessEnv = {}): string {
+export function run(
+  cwd: string,
+  command: string | string[],
+  more: NodeJS.ProcessEnv = {},
+  timeoutMs = COMMAND_TIMEOUT_MS,
+): string {
   const [program = '', ...args] = typeof command === 'string' ? command.split(' ') : command;
   const { status, stdout, stderr, error } = spawnSync(program, args, {
     cwd,
     encoding: 'utf8',
     env: { ...environmentForDownloads(), ...more },
-    timeout: COMMAND_TIMEOUT_MS,
+    timeout: timeoutMs,
   });
   const output = `${stdout}${stderr}`;
   const why = error?.message ?? `exit code ${status}`;

@@ -27,7 +27,16 @@ import { LONG_TIMEOUTS, TestCluster } from '../../../lib/cluster.ts';
 import { ROOT } from '../../../lib/paths.ts';
 import { freePorts } from '../../../lib/ports.ts';
 import { startDaemon } from '../../../lib/servers/daemon.ts';
-import { COMMAND_TIMEOUT_MS, bytesIn, gitAddress, must, renamed, report, run } from '../steps.ts';
+import {
+  COMMAND_TIMEOUT_MS,
+  GIT_INSTALL_TIMEOUT_MS,
+  bytesIn,
+  gitAddress,
+  must,
+  renamed,
+  report,
+  run,
+} from '../steps.ts';
 
 const TOOLS = ['webpack@5.114.5', 'webpack-cli@6', 'pnpm@10.34.11', 'bun@1.5.0', 'deno@2.9.6'];
 /** Next.js must be installed in the project itself. */
@@ -58,7 +67,8 @@ const tool = (name: string): string => join(tools, 'node_modules', '.bin', name)
 const names = values.git ? ['relevo'] : ['@relevo/client', '@relevo/streams'];
 const packages = values.git ? [gitAddress(home)] : tarballs();
 const project = newProject();
-run(project, [...INSTALL, PROTOBUF, ...NEXT, ...packages]);
+const installMs = values.git ? GIT_INSTALL_TIMEOUT_MS : COMMAND_TIMEOUT_MS;
+report(run(project, [...INSTALL, PROTOBUF, ...NEXT, ...packages], {}, installMs).trim());
 
 const DEPLOYMENTS: Record<string, () => void | Promise<void>> = {
   npm: () => runsWithNativeCode(project),
