@@ -380,20 +380,63 @@ test(
   ),
 );
 
+/** Resumes the stream of a holder that the broker does not know. Returns the errors. */
+async function resume(scene: QueueWorld, client: string, { canClaim = false } = {}) {
+  const open = openLeaderWork({
+    group: 'crew',
+    topics: ['jobs'],
+    holder: 'a/1',
+    resumes: true,
+    canClaim,
+  });
+  const { say, ends } = await call(scene, QueuesService.workAtLeader, client);
+  await say(leaderWorkRequest({ open }));
+  return ends;
+}
+
 test(
   'only a broker with a lease tells an unknown worker that its jobs are released',
   queueScenario(async (scene) => {
-    const open = openLeaderWork({ group: 'crew', topics: ['jobs'], holder: 'a/1', resumes: true });
-    const resume = async (name: string) => {
-      const { say, ends } = await call(scene, QueuesService.workAtLeader, name);
-      await say(leaderWorkRequest({ open }));
-      return ends;
-    };
     await Promise.all([kill(scene, 1), kill(scene, 2)]);
     await scene.world.sleep(5000);
-    expect(await resume('early')).toEqual(['LEADER_NOT_AVAILABLE']);
+    expect(await resume(scene, 'early')).toEqual(['LEADER_NOT_AVAILABLE']);
     await scene.cluster.start([1, 2]);
     await scene.world.sleep(3000);
-    expect(await resume('late')).toEqual(['INVALID_RECORD_STATE']);
+    expect(await resume(scene, 'late')).toEqual(['INVALID_RECORD_STATE']);
   }, 3),
+);
+
+// The worker reconnects its streams for jobs and for metadata independently, so either may be first.
+test.for(
+  upTo(7).flatMap(
+    (n) =>
+      [
+        [200 * n, 'none'],
+        [200 * n, 'key'],
+      ] as const,
+  ),
+)(
+  'jobs run once if the only broker is back after %i ms, with the ordering %s',
+  ([downMs, ordering]) =>
+    queueScenario(async (scene) => {
+      await scene.write(2);
+      const worker = await scene.worker('a', { concurrency: 4, ordering });
+      scene.work(worker, () => worker.sleep(8000));
+      await scene.untilStarted(2);
+      await kill(scene, 0);
+      await scene.world.sleep(downMs);
+      await scene.cluster.start([0]);
+      await scene.world.sleep(10_000);
+      expect(scene.started.flatMap(({ job }) => job.signal.reason?.message ?? [])).toEqual([]);
+      expect([scene.started.length, await scene.lag()]).toEqual([2, 0]);
+    })(),
+);
+
+test(
+  'a new broker lets an unknown worker that can claim retry for one grace period',
+  queueScenario(async (scene) => {
+    expect(await resume(scene, 'early', { canClaim: true })).toEqual(['LEADER_NOT_AVAILABLE']);
+    await scene.world.sleep(3000);
+    expect(await resume(scene, 'late', { canClaim: true })).toEqual(['INVALID_RECORD_STATE']);
+  }),
 );

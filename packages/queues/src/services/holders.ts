@@ -26,6 +26,8 @@ export class Holders {
   readonly #deps: WorkerDeps;
   readonly #connected = new Map<string, Call>();
   readonly #away = new Map<string, TimerHandle>();
+  /** The monotonic time when a worker first connected while this broker had a lease. */
+  #firstServedMs: number | undefined;
 
   constructor(graceMs: number, deps: WorkerDeps) {
     this.graceMs = graceMs;
@@ -43,14 +45,8 @@ export class Holders {
   connect(holder: ShareMember, call: Call, resumes: boolean): void {
     const key = keyOf(holder);
     const earlier = this.#connected.get(key);
-    if (resumes && earlier === undefined && !this.#away.has(key)) {
-      // A broker that has just restarted may still be listed as the leader. A final refusal would
-      // make the worker drop the jobs that it is about to claim at the next one.
-      if (!this.#deps.partitions.hasLease())
-        throw new ApiError('LEADER_NOT_AVAILABLE', 'this broker does not serve now: retry shortly');
-      const message = `the jobs of "${holder.member}" were released: the worker was away for too long, or the broker has restarted`;
-      throw new ApiError('INVALID_RECORD_STATE', message);
-    }
+    if (this.#deps.partitions.hasLease()) this.#firstServedMs ??= this.#deps.clock.monotonicMs();
+    if (resumes && earlier === undefined && !this.#away.has(key)) throw this.#refusalOf(holder);
     this.#away.get(key)?.cancel();
     this.#away.delete(key);
     this.#connected.set(key, call);
@@ -90,6 +86,24 @@ export class Holders {
   close(): void {
     for (const timer of this.#away.values()) timer.cancel();
     this.#away.clear();
+  }
+
+  /**
+   * The error for an unknown holder that wants to resume. A restarted broker knows no holders, and
+   * a worker may reach it before the worker has heard of the new leader epoch. A final refusal would
+   * make it drop the jobs that it is about to claim. So it may retry during this broker's first grace
+   * period, in which no holder's own grace period can have ended here.
+   */
+  #refusalOf({ member, canClaim }: ShareMember): ApiError {
+    const { partitions, clock } = this.#deps;
+    if (this.#firstServedMs === undefined || !partitions.hasLease())
+      return new ApiError('LEADER_NOT_AVAILABLE', 'this broker does not serve now: retry shortly');
+    if (canClaim === true && clock.monotonicMs() - this.#firstServedMs < this.graceMs) {
+      const message = 'this broker has restarted: claim the jobs at their current leaders';
+      return new ApiError('LEADER_NOT_AVAILABLE', message);
+    }
+    const message = `the jobs of "${member}" were released: the worker was away for too long, or the broker has restarted`;
+    return new ApiError('INVALID_RECORD_STATE', message);
   }
 }
 
