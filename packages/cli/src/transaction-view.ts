@@ -68,11 +68,15 @@ export function hangingText(
   hanging: readonly DescribedProducer[],
   nowMs: number,
   style: Style,
+  suggest: (words: string) => string,
 ): string {
   if (hanging.length === 0) return 'no hanging transactions';
   const commands = hanging.map(
     ({ topic, partition, transaction }) =>
-      `  relevo transaction abort --topic ${topic} --partition ${partition} --start-offset ${transaction?.startOffset}`,
+      '  ' +
+      suggest(
+        `transaction abort --topic ${topic} --partition ${partition} --start-offset ${transaction?.startOffset}`,
+      ),
   );
   return [producersTable(hanging, nowMs, style), '', 'To abort them:', ...commands].join('\n');
 }

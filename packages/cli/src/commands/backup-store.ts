@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { foldersText, releaseText } from '../backup/backup-view.ts';
 import { action, type CommandContext, type Host } from '../context.ts';
+import { suggestedCommand } from '../suggested-command.ts';
 
 export function addStoreCommands(backup: Command, host: Host): void {
   backup
@@ -24,18 +25,20 @@ async function folders({ connect, out }: CommandContext): Promise<void> {
 }
 
 async function release(
-  { connect, out }: CommandContext,
+  context: CommandContext,
   folder: string,
   { execute = false }: { readonly execute?: boolean },
 ): Promise<void> {
+  const { connect, out } = context;
   const released = await (
     await connect()
   ).admin.backups.release(folder, { validateOnly: !execute });
   out.result({ ...released, executed: execute }, (shown) =>
     releaseText(shown, Date.now(), out.style),
   );
-  if (!execute && !out.json)
-    out.note(
-      `nothing was changed; to do this: relevo backup release ${released.folder.generation} --execute`,
-    );
+  const command = suggestedCommand(
+    context,
+    `backup release ${released.folder.generation} --execute`,
+  );
+  if (!execute && !out.json) out.note(`nothing was changed; to do this: ${command}`);
 }

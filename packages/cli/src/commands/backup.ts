@@ -20,6 +20,7 @@ import {
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { progressOn } from '../moves/following.ts';
 import type { Output } from '../output.ts';
+import { suggestedCommand } from '../suggested-command.ts';
 import { bytesText, count, plural } from '../units.ts';
 import { drillCommand } from './backup-drill.ts';
 import { addStoreCommands } from './backup-store.ts';
@@ -136,16 +137,17 @@ interface RestoreOptions {
 }
 
 async function restore(
-  { connect, out }: CommandContext,
+  context: CommandContext,
   given: string,
   options: RestoreOptions,
 ): Promise<void> {
+  const { connect, out } = context;
   const { topic, as, wait } = options;
   if (as !== undefined && topic === undefined) throw usageError('--as needs --topic');
   const wanted = parsePoint(out, given);
   const { admin } = await connect();
   if (topic === undefined)
-    return restoreCluster(out, admin, await choosePoint(admin, wanted, 'other'), options);
+    return restoreCluster(context, admin, await choosePoint(admin, wanted, 'other'), options);
   const point = await choosePoint(admin, wanted, 'own');
   const restored = await admin.backups.restoreTopic(point, { topic, as, ...waiting(out, wait) });
   if (!out.json) out.progressDone();
@@ -156,15 +158,16 @@ async function restore(
       `${plural(shown.partitions, 'partition')}, ${bytesText(shown.bytes)}`,
   );
   if (!out.json) for (const warning of restored.warnings) out.note(`warning: ${warning}`);
-  noteRestored(out, wait);
+  noteRestored(context, wait);
 }
 
 async function restoreCluster(
-  out: Output,
+  context: CommandContext,
   { backups }: Admin,
   point: string,
   { execute = false, wait }: RestoreOptions,
 ): Promise<void> {
+  const { out } = context;
   // Always do a dry run first, because only a dry run fails if this cluster was already restored. A
   // real restore would be taken for a retry of the earlier one, and succeed without any effect.
   const plan = await backups.restoreCluster(point, { validateOnly: true });
@@ -177,14 +180,16 @@ async function restoreCluster(
     (shown) =>
       `${execute ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${pointText(shown.point)}`,
   );
-  if (execute) noteRestored(out, wait);
-  else if (!out.json)
-    out.note(`nothing was changed; to restore this: relevo backup restore ${id} --execute`);
+  const command = suggestedCommand(context, `backup restore ${id} --execute`);
+  if (execute) noteRestored(context, wait);
+  else if (!out.json) out.note(`nothing was changed; to restore this: ${command}`);
 }
 
-function noteRestored(out: Output, hasWaited: boolean): void {
+function noteRestored(context: CommandContext, hasWaited: boolean): void {
+  const { out } = context;
   if (out.json) return;
-  if (!hasWaited) out.note('the partitions are still loading; to follow: relevo backup status');
+  const command = suggestedCommand(context, 'backup status');
+  if (!hasWaited) out.note(`the partitions are still loading; to follow: ${command}`);
   out.note('retention applies again after backup.restore.pause.ms: check the settings before then');
 }
 
@@ -201,12 +206,13 @@ function waiting(out: Output, wait: boolean): PointRestoreOptions {
 }
 
 async function reset(
-  { connect, out }: CommandContext,
+  context: CommandContext,
   {
     execute = false,
     acceptLoss = false,
   }: { readonly execute?: boolean; readonly acceptLoss?: boolean },
 ): Promise<void> {
+  const { connect, out } = context;
   const { backups } = (await connect()).admin;
   const { points, store } = await backups.status();
   const losses = await backups.planReset().catch((error: unknown): readonly RemoteOnlyRecords[] => {
@@ -225,6 +231,6 @@ async function reset(
       : `the cluster would forget ${forgotten}, and upload everything to ${shown.store} again`,
   );
   const flags = losses.length > 0 ? '--execute --accept-loss' : '--execute';
-  if (!execute && !out.json)
-    out.note(`nothing was changed; to do this: relevo backup reset ${flags}`);
+  const command = suggestedCommand(context, `backup reset ${flags}`);
+  if (!execute && !out.json) out.note(`nothing was changed; to do this: ${command}`);
 }

@@ -10,8 +10,9 @@ import {
   type Host,
 } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { timeoutOption, withProgress } from '../moves/following.ts';
+import { timeoutOption, watchCommand, withProgress } from '../moves/following.ts';
 import { planSummary } from '../moves/moves-view.ts';
+import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
 
 const ASK_EVERY_MS = 500;
@@ -96,7 +97,7 @@ async function decommission(
   const begun = `decommissioning broker ${broker}: ${planSummary(plan)}`;
   if (wait === false) {
     out.result({ broker, removed: false, ...plan }, ({ notes }) => [begun, ...notes].join('\n'));
-    if (!out.json) out.note('to follow: relevo cluster moves --watch');
+    if (!out.json) out.note(`to follow: ${watchCommand(context)}`);
     return;
   }
   if (!out.json) out.note(begun, ...plan.notes.filter((note) => !warnings.includes(note)));
@@ -125,10 +126,9 @@ async function degrade(
 ): Promise<void> {
   const { brokers } = (await context.connect()).admin;
   await (end ? brokers.endDegradation(broker) : brokers.degrade(broker));
+  const undo = suggestedCommand(context, `cluster degrade ${broker} --end`);
   context.out.result({ broker, degraded: !end }, () =>
-    end
-      ? `broker ${broker} is not degraded`
-      : `broker ${broker} is degraded, until: relevo cluster degrade ${broker} --end`,
+    end ? `broker ${broker} is not degraded` : `broker ${broker} is degraded, until: ${undo}`,
   );
 }
 

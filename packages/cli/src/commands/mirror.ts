@@ -16,7 +16,7 @@ import * as view from '../mirror/mirror-view.ts';
 import { LINE_EVERY_MS, progressOn } from '../moves/following.ts';
 import type { Output } from '../output.ts';
 import { durationOption } from '../quantity-options.ts';
-import { connectionWords } from '../security/rule-options.ts';
+import { suggestedCommand } from '../suggested-command.ts';
 import { plural } from '../units.ts';
 
 const WATCHED_ROWS_MAX = 12;
@@ -112,10 +112,11 @@ function someTopics(text: string, before?: readonly string[]): readonly string[]
 }
 
 async function create(
-  { connect, out, host, connectionOptions }: CommandContext,
+  context: CommandContext,
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
+  const { connect, out, host, connectionOptions } = context;
   const { parts, warnings } = await definitionFrom(host, options);
   if (!parts.source?.bootstrap?.length) throw usageError("give the source's address with --from");
   if (!parts.options?.topics?.length) throw usageError("choose topics with --topics; '*' is all");
@@ -131,7 +132,7 @@ async function create(
   out.result({ name, ...plan, created }, () => (created ? `created mirror ${name}` : ''));
   if (plan.blockers.length > 0)
     throw new CommandError('the mirror is blocked; nothing was changed');
-  hint(out, created ? followHint(name, connectionOptions) : 'nothing was changed');
+  hint(out, created ? followHint(context, name) : 'nothing was changed');
 }
 
 async function alter(
@@ -244,10 +245,11 @@ async function switchOver(
 }
 
 async function rejoin(
-  { connect, out, host, connectionOptions }: CommandContext,
+  context: CommandContext,
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
+  const { connect, out, host, connectionOptions } = context;
   const { mirrors } = (await connect()).admin;
   const stored = (await mirrors.list()).find((one) => one.name === name)?.definition;
   const { parts, warnings } = await definitionFrom(host, options, stored);
@@ -275,10 +277,7 @@ async function rejoin(
   if (plan.blockers.length > 0)
     throw new CommandError('the rejoin is blocked; nothing was changed');
   if (execute && !out.json) out.line(`rejoined: this site follows ${name}`);
-  hint(
-    out,
-    execute ? followHint(name, connectionOptions) : 'nothing was changed; add --execute to rejoin',
-  );
+  hint(out, execute ? followHint(context, name) : 'nothing was changed; add --execute to rejoin');
 }
 
 async function failover(
@@ -336,10 +335,8 @@ function waiting(out: Output, goal = 'promoted'): (status: MirrorStatus) => void
   };
 }
 
-function followHint(name: string, options: CommandContext['connectionOptions']): string {
-  return ['to follow: relevo mirror status', name, '--watch', ...connectionWords(options)].join(
-    ' ',
-  );
+function followHint(context: CommandContext, name: string): string {
+  return `to follow: ${suggestedCommand(context, `mirror status ${name} --watch`)}`;
 }
 
 function hint(out: Output, text: string): void {

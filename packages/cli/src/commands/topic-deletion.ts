@@ -3,6 +3,7 @@ import { RelevoError, type TopicPoints } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { suggestedCommand } from '../suggested-command.ts';
 import { plural } from '../units.ts';
 
 const HINT_TIMEOUT_MS = 3000;
@@ -24,7 +25,7 @@ export async function deleteTopics(
     const backups = purge ? await afterPurge(context, topic, eraseBackups) : undefined;
     context.out.result(
       { topic, deleted: true, backups },
-      (shown) => `deleted topic ${topic}${backupsText(topic, shown.backups)}`,
+      (shown) => `deleted topic ${topic}${backupsText(context, topic, shown.backups)}`,
     );
   }
   // List the deleted topics, for a hint on undoing the deletion. On an error, just omit the hint.
@@ -37,10 +38,11 @@ export async function deleteTopics(
   for (const topic of topics) {
     const last = kept.findLast((each) => each.topic === topic);
     if (last === undefined) continue;
+    const command = suggestedCommand(context, `topic ${purge ? 'purge' : 'restore'} ${topic}`);
     context.out.note(
       purge
-        ? `an earlier topic of this name is still kept; erase it with: relevo topic purge ${topic}`
-        : `undo until ${timeText(last.expiresMs)} with: relevo topic restore ${topic}`,
+        ? `an earlier topic of this name is still kept; erase it with: ${command}`
+        : `undo until ${timeText(last.expiresMs)} with: ${command}`,
     );
   }
 }
@@ -99,7 +101,7 @@ export async function purgeTopic(
     : `purged deleted topic ${topic}`;
   context.out.result(
     { topic, purged: true, backups },
-    (shown) => done + backupsText(topic, shown.backups),
+    (shown) => done + backupsText(context, topic, shown.backups),
   );
 }
 
@@ -109,10 +111,11 @@ interface Backups extends TopicPoints {
 
 /** Lists the backups that still contain a permanently deleted topic. If `erased` is set, erases it from them. */
 async function afterPurge(
-  { connect, out }: CommandContext,
+  context: CommandContext,
   topic: string,
   erased: boolean,
 ): Promise<Backups | undefined> {
+  const { connect, out } = context;
   const { backups } = (await connect()).admin;
   try {
     const found = erased
@@ -122,7 +125,7 @@ async function afterPurge(
   } catch (error) {
     if (!(error instanceof RelevoError)) throw error;
     if (erased) {
-      const message = `${error.message}; only this step is left: ${eraseCommand(topic)}`;
+      const message = `${error.message}; only this step is left: ${eraseCommand(context, topic)}`;
       throw new RelevoError(error.code, message, { cause: error });
     }
     if (error.code !== 'UNSUPPORTED_VERSION')
@@ -131,17 +134,18 @@ async function afterPurge(
   }
 }
 
-function backupsText(topic: string, backups: Backups | undefined): string {
+function backupsText(context: CommandContext, topic: string, backups: Backups | undefined): string {
   if (backups === undefined) return '';
   const ids = backups.points.map(({ id }) => id);
   const named = ids.length > POINTS_NAMED_MAX ? `${ids[0]} to ${ids.at(-1)}` : ids.join(', ');
   const points = `${plural(ids.length, 'restore point')}${named && `: ${named}`}`;
   const lines = backups.erased
     ? [`erased it from ${points}`]
-    : [`it is still in ${points}`, `erase it there with: ${eraseCommand(topic)}`];
+    : [`it is still in ${points}`, `erase it there with: ${eraseCommand(context, topic)}`];
   return ['', ...lines, ...backups.warnings.map((warning) => `warning: ${warning}`)].join('\n');
 }
 
-const eraseCommand = (topic: string): string => `relevo topic purge ${topic} --erase-backups`;
+const eraseCommand = (context: CommandContext, topic: string): string =>
+  suggestedCommand(context, `topic purge ${topic} --erase-backups`);
 
 const timeText = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19)}Z`;

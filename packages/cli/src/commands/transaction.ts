@@ -12,6 +12,7 @@ import {
 } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { durationOption } from '../quantity-options.ts';
+import { suggestedCommand } from '../suggested-command.ts';
 import {
   hangingText,
   producersTable,
@@ -149,13 +150,16 @@ async function abort(
 }
 
 async function findHanging(
-  { connect, out }: CommandContext,
+  context: CommandContext,
   { topic, olderThan }: { topic?: string; olderThan?: string },
 ): Promise<ExitCode> {
+  const { connect, out } = context;
   const minOpenMs = minOpenMsOf(olderThan);
   const { admin } = await connect();
   const hanging = await admin.transactions.findHanging({ topic, minOpenMs });
-  out.result(hanging, () => hangingText(hanging, Date.now(), out.style));
+  out.result(hanging, () =>
+    hangingText(hanging, Date.now(), out.style, (words) => suggestedCommand(context, words)),
+  );
   return hanging.length === 0 ? EXIT.ok : EXIT.failed;
 }
 

@@ -7,7 +7,7 @@ import { integerBetween, type CommandContext, type Host } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
 import { quantityBetween } from '../quantity-options.ts';
-import { connectionWords } from '../security/rule-options.ts';
+import { connectionWords } from '../suggested-command.ts';
 
 const FIELDS = {
   topics: 'topics',

@@ -6,6 +6,7 @@ import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import type { Output } from '../output.ts';
 import { quantityBetween } from '../quantity-options.ts';
+import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
 import { bytesLeft, movesSummary, progressBar, stallLines } from './moves-view.ts';
 
@@ -39,6 +40,9 @@ export const throttleOf = ({ throttle = 0 }: MoveOptions): { bytesPerSecond: num
   bytesPerSecond: throttle,
 });
 
+export const watchCommand = (context: CommandContext): string =>
+  suggestedCommand(context, 'cluster moves --watch');
+
 /** With --wait, waits for the reassignments of `topics` (default: all). Otherwise prints how to watch them. */
 export async function follow(
   context: CommandContext,
@@ -48,7 +52,7 @@ export async function follow(
 ): Promise<void> {
   const { out } = context;
   if (wait !== true) {
-    if (!out.json) out.note('started; to follow: relevo cluster moves --watch');
+    if (!out.json) out.note(`started; to follow: ${watchCommand(context)}`);
     return;
   }
   const tookMs = await withProgress(context, (options) => admin.moves.wait({ ...options, topics }));
@@ -57,10 +61,11 @@ export async function follow(
 
 /** Shows the progress of reassignments until `wait` resolves or Ctrl-C is pressed. Returns the elapsed ms. */
 export async function withProgress(
-  { out, signal }: CommandContext,
+  context: CommandContext,
   wait: (options: ProgressOptions) => Promise<void>,
   timeoutMs?: number,
 ): Promise<number> {
+  const { out, signal } = context;
   const startedMs = performance.now();
   let lineMs = startedMs;
   let most = 0;
@@ -86,7 +91,7 @@ export async function withProgress(
     await wait({ signal, ...(!out.json && { onProgress }), ...(timeoutMs && { timeoutMs }) });
   } catch (thrown) {
     if (!signal.aborted) throw thrown;
-    throw new CommandError('stopped waiting; the moves go on: relevo cluster moves --watch');
+    throw new CommandError(`stopped waiting; the moves go on: ${watchCommand(context)}`);
   }
   out.progressDone();
   return performance.now() - startedMs;

@@ -5,6 +5,7 @@ import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { RightPattern, Tasks } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
+import { connectionWords } from '../suggested-command.ts';
 import { shellOption, shellWord } from '@relevo/base/shell-words';
 
 export interface RuleOptions extends Omit<Tasks, 'rights'> {
@@ -182,15 +183,6 @@ export function aclCommandLine(
     ...connectionWords(connectionOptions),
   ].join(' ');
 }
-
-/** Formats connection options, such as --bootstrap, as shell arguments for a command that the CLI suggests. */
-export const connectionWords = ({
-  tls,
-  ...connection
-}: CommandContext['connectionOptions']): string[] => [
-  ...(tls === undefined ? [] : ['--tls']),
-  ...Object.entries(connection).map(([name, value]) => shellOption(name, value)),
-];
 
 function optionOf({ action, type, name, prefixed = false }: RightPattern): string {
   const right = `${action}:${type}`;
