@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * Runs Kafka's clients in one JVM that stays warm. Each line of its input is `BROKERS TOPIC` and a load,
  * and is answered with a line of JSON. The loads are `produce MS RECORDS BYTES BATCH_BYTES` (until either limit),
  * `follow` (the same with a consumer at the end), `consume RECORDS TIMES`, `groups RECORDS GROUPS`, `end-to-end RECORDS BYTES`
- * and `transactions MS`.
+ * and `transactions MS`. `leaders` only waits until every partition's leader answers.
  */
 class RateLoad {
   record Writes(long ms, long records, int bytes, int batchBytes) {
@@ -56,8 +56,21 @@ class RateLoad {
       case "groups" -> groups(input.nextLong(), input.nextInt());
       case "end-to-end" -> LatencyLoad.percentiles(LatencyLoad.endToEnd(brokers, topic, input.nextInt(), input.nextInt()));
       case "transactions" -> transactions(input.nextLong());
+      case "leaders" -> awaitLeaders();
       default -> throw new IllegalArgumentException(load);
     };
+  }
+
+  String awaitLeaders() throws InterruptedException {
+    for (int attempt = 0; attempt < 600; attempt++) {
+      try (var consumer = consumer()) {
+        // A broker that has not heard of the topic lists no partitions.
+        int partitions = consumer.endOffsets(consumer.assignment()).size();
+        if (partitions > 0) return "\"partitions\":" + partitions;
+      }
+      Thread.sleep(100);
+    }
+    throw new IllegalStateException("the brokers do not know the topic " + topic);
   }
 
   String rate(long records) {

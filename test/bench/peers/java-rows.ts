@@ -122,6 +122,8 @@ async function newTopic(stage: Stage, brokers: Brokers, numPartitions = PARTITIO
     configs,
   });
   await untilQuiet(pids);
+  // If Kafka refuses a producer's first batch but takes its second, the first never succeeds (KAFKA-15591).
+  await java.ask(`${kafka} ${topic} leaders`);
   return {
     async run(load: string, valueBytes = KIB): Promise<Figures> {
       const ask = async () => JSON.parse(await java.ask(`${kafka} ${topic} ${load}`));
