@@ -13,7 +13,7 @@
  * Kafka needs Java and Maven. A missed bar is only a failure with --strict. --quick uses only Kafka's clients, and
  * replaces only one broker.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -62,6 +62,8 @@ const ends: (() => unknown)[] = [];
 
 async function startRelevo(allVote = true) {
   const home = mkdtempSync(join(tmpdir(), 'archive-'));
+  // A broker with a preloaded module cannot size its own pool, and would give the store only two threads.
+  process.env['UV_THREADPOOL_SIZE'] ??= '16';
   const cluster = await TestCluster.start({
     ownSessions: true,
     nodeArguments: () => ['--require', join(import.meta.dirname, 'slow-store.cjs')],
@@ -89,6 +91,7 @@ async function startRelevo(allVote = true) {
   return {
     cluster,
     admin,
+    slowMarker: join(home, 'slow'),
     pids: cluster.brokers.flatMap(({ pid }) => pid ?? []),
     create: (topic: string, config = {}, partitions = PARTITIONS) =>
       admin.createTopic({ topic, config, partitions, replicationFactor: 3 }),
@@ -158,7 +161,7 @@ async function points(stage: Stage): Promise<Prepared> {
 }
 
 async function reads(stage: Stage): Promise<Prepared> {
-  const { cluster, pids, untilUploaded } = await startRelevo();
+  const { cluster, pids, slowMarker, untilUploaded } = await startRelevo();
   const records = sized(1_000_000);
   const read = (brokers: string, of: number[]) =>
     withCpu(of, () => load(stage, brokers, 'old', `consume ${records} 2`));
@@ -168,14 +171,13 @@ async function reads(stage: Stage): Promise<Prepared> {
   const readKafka = kafkaPids && (() => read(stage.kafka.bootstrap, kafkaPids));
   // Kafka's compilers need about 30 GB.
   for (let left = 15; left > 0; left--) await readKafka?.();
-  const switchDelay = () => cluster.brokers.forEach((broker) => broker.signal('SIGUSR2'));
   return {
     runs: {
       Relevo: () => read(cluster.kafka, pids),
       ...(readKafka && { Kafka: readKafka }),
       [SLOW]: () => {
-        switchDelay();
-        return read(cluster.kafka, pids).finally(switchDelay);
+        writeFileSync(slowMarker, '');
+        return read(cluster.kafka, pids).finally(() => rmSync(slowMarker));
       },
     },
     bars: [

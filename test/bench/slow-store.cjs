@@ -1,14 +1,14 @@
-/** Loaded into a broker. Each SIGUSR2 switches a delay on or off for all requests to a directory named `store`. */
+/** Loaded into a broker. Delays all requests to a directory named `store` while a file named `slow` lies beside it. */
+const { existsSync } = require('node:fs');
 const files = require('node:fs/promises');
 const { setTimeout } = require('node:timers/promises');
 
 const DELAY_MS = 50;
 const { open } = files;
-let isSlow = false;
 
-process.on('SIGUSR2', () => (isSlow = !isSlow));
 files.open = async (path, ...rest) => {
-  if (isSlow && String(path).includes('/store/')) await setTimeout(DELAY_MS);
+  const [home, key] = String(path).split('/store/');
+  if (key !== undefined && existsSync(`${home}/slow`)) await setTimeout(DELAY_MS);
   return open(path, ...rest);
 };
 require('node:module').syncBuiltinESMExports();
