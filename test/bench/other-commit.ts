@@ -24,9 +24,7 @@ export async function buildCommit(commit: string): Promise<string> {
   const remove = ['worktree', 'remove', '--force', '--force', root];
   atExit(() => spawnSync('git', remove, { cwd: ROOT }));
   await output('git', ['worktree', 'add', '--detach', root, commit], { cwd: ROOT });
-  const modules = join(ROOT, 'node_modules');
-  // Hard links are quick, but not possible from another file system.
-  await output('cp', ['-al', modules, root]).catch(() => output('cp', ['-a', modules, root]));
+  await copyInto(root, join(ROOT, 'node_modules'));
   // It has the stamps of this workspace's build.
   rmSync(join(root, 'node_modules', '.cache'), { recursive: true, force: true });
   // The other commit may have packages that this one lacks.
@@ -34,7 +32,8 @@ export async function buildCommit(commit: string): Promise<string> {
     const link = join(root, 'node_modules', '@relevo', name);
     if (!existsSync(link)) symlinkSync(join(root, 'packages', name), link);
     const own = join(ROOT, 'packages', name, 'node_modules');
-    if (existsSync(own)) symlinkSync(own, join(root, 'packages', name, 'node_modules'));
+    // Not a symbolic link: the build may run `npm ci`, which would empty this workspace's folder through it.
+    if (existsSync(own)) await copyInto(join(root, 'packages', name), own);
   }
   await output('npm', ['run', 'build'], { cwd: root });
   rmSync(join(root, 'test'), { recursive: true });
@@ -45,4 +44,9 @@ export async function buildCommit(commit: string): Promise<string> {
     if (!existsSync(folder)) symlinkSync(join(ROOT, 'packages', name), folder);
   }
   return root;
+}
+
+/** Hard links are quick, but not possible from another file system. */
+async function copyInto(folder: string, source: string): Promise<void> {
+  await output('cp', ['-al', source, folder]).catch(() => output('cp', ['-a', source, folder]));
 }
