@@ -61,6 +61,8 @@ export interface ClusterOptions {
   readonly ownSessions?: boolean;
   /** The built command line that runs the brokers. Default: this workspace's. */
   readonly cli?: string;
+  /** Added to the environment of every broker. */
+  readonly environment?: Readonly<Record<string, string>>;
 }
 
 export interface LogLine {
@@ -80,6 +82,7 @@ export class BrokerProcess {
   readonly #cli: string;
   readonly #nodeArguments: readonly string[];
   readonly #detached: boolean;
+  readonly #environment: ClusterOptions['environment'];
   #child: ChildProcess | undefined;
   #exit: Promise<number | null> = Promise.resolve(null);
 
@@ -94,6 +97,7 @@ export class BrokerProcess {
     cli: string;
     nodeArguments: readonly string[];
     detached: boolean;
+    environment?: ClusterOptions['environment'];
   }) {
     this.id = facts.id;
     this.address = facts.address;
@@ -105,6 +109,7 @@ export class BrokerProcess {
     this.#cli = facts.cli;
     this.#nodeArguments = facts.nodeArguments;
     this.#detached = facts.detached;
+    this.#environment = facts.environment;
   }
 
   get pid(): number | undefined {
@@ -126,7 +131,7 @@ export class BrokerProcess {
       [...this.#nodeArguments, ...program, 'broker', '--config', this.configFile],
       {
         stdio: ['ignore', 'pipe', 'pipe'],
-        env: withoutSettings(process.env),
+        env: { ...withoutSettings(process.env), ...this.#environment },
         detached: this.#detached,
       },
     );
@@ -302,6 +307,7 @@ export class TestCluster {
       cli,
       nodeArguments: options.nodeArguments?.(id) ?? [],
       detached: options.ownSessions === true,
+      environment: options.environment,
     });
     this.#brokers.push(broker);
     return broker;
