@@ -1,14 +1,17 @@
 /**
  * Deletes old records from all replicas on this broker, as `retention.ms` and `retention.bytes` say.
  *
+ * Only the leader judges the age of records. A follower deletes them when its leader's log start has
+ * passed them, so a follower whose clock is ahead still has them when it becomes the leader.
+ *
  * In topics with `group.protects.retention`, the leader keeps what a group has not read yet, up to
- * the topic's limits, as invariant G3 demands. Followers delete only what their leader has deleted,
- * so that a new leader still has the records:
+ * the topic's limits, as invariant G3 demands. There, followers do not delete by size either:
  *
  *     coordinators ──minimum committed offsets──> leader ──log start──> followers
  *
  * In all other topics, only share groups that use delayed delivery get this protection, and only
- * against `retention.ms`. When the disk is almost full, no records are kept for any group.
+ * against `retention.ms`. When the disk is almost full, no records are kept for any group, and a
+ * follower does not wait for its leader, which may have room to keep them.
  *
  * For a tiered log with records in the object store, `archive/remote-retention.ts` applies the
  * retention. This file only deletes such a log's local segments, once they are uploaded.
@@ -264,8 +267,12 @@ export class Retention implements BackgroundWork {
   #holdOf(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const settings = this.#settingsOf(partition);
     if (settings === undefined || this.#needsRoom(partition)) return undefined;
-    if (!settings.groupProtectsRetention) return this.#holdForDelays(partition, kept);
     const { leader: role, logStartOffset: start } = partition;
+    if (!settings.groupProtectsRetention) {
+      const hold = this.#holdForDelays(partition, kept);
+      if (role !== undefined) return hold;
+      return { ...(hold ?? keepFrom(start)), ageMaxMs: Infinity, yieldsToSize: true };
+    }
     if (role === undefined) {
       return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
     }
