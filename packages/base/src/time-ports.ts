@@ -1,11 +1,27 @@
-/** The `Clock` and `Timers` interfaces. They are kept out of `ports.ts` to avoid an import cycle. */
+/** The `Clock` and `Timers` ports. They are kept out of `ports.ts` to avoid an import cycle. */
 
 export interface Clock {
   /** Milliseconds that never go back; may be fractional; the origin is arbitrary. */
   monotonicMs(): number;
-  /** Milliseconds since 1970 UTC, an integer. May jump, so use it for timestamps only. */
+  /**
+   * Milliseconds since 1970 UTC, an integer. May jump, so use it for timestamps only. In a node, it
+   * is the cluster's time, which differs from the machine's if a majority of nodes contradicts that.
+   */
   wallMs(): number;
+  /** The machine's own clock, if this one may differ from it. Read it with `hostClock`. */
+  readonly host?: Clock;
+  /** Only a node's clock has this method. Call it through `isSettled`. */
+  isSettled?(): boolean;
 }
+
+/** Returns the machine's own clock, for what must not depend on other nodes: leases, tokens and signatures. */
+export const hostClock = (clock: Clock): Clock => clock.host ?? clock;
+
+/**
+ * Whether `wallMs` may be used to stamp or delete something. It is false after a node's start or a
+ * jump of its machine's clock, until the node has asked the others for the time.
+ */
+export const isSettled = (clock: Clock): boolean => clock.isSettled?.() ?? true;
 
 export interface TimerHandle {
   /** Does nothing if the timer has fired. */
