@@ -33,8 +33,8 @@ const FEATURES = Object.values({
   connectors: 'test/cluster/connect/http.test.ts',
   'TLS, logins and ACLs': 'test/cluster/security/revocations.test.ts',
   backups: 'test/cluster/backup/commands.test.ts',
-  'tiered storage': 'packages/simulation/test/archive-readers.test.ts',
-  zones: 'packages/simulation/test/follower-reads.test.ts',
+  'tiered storage': 'packages/simulation/test/archive/archive-readers.test.ts',
+  zones: 'packages/simulation/test/clients/follower-reads.test.ts',
   mirrors: 'test/cluster/operations/mirror-command.test.ts',
   'a cluster inside a test': 'packages/testing/examples/vitest.test.ts',
 });

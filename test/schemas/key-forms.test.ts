@@ -3,10 +3,10 @@ import { defineTopic } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
 import { keyMetadataOf } from '../../packages/cli/src/schema/key-metadata.ts';
-import { staged } from '../../packages/simulation/test/archive-stage.ts';
-import type { Stage } from '../../packages/simulation/test/archive-stage.ts';
-import { mirrored } from '../../packages/simulation/test/mirrors-stage.ts';
-import '../../packages/simulation/test/schemas-stage.ts';
+import { staged } from '../../packages/simulation/test/stages/archive-stage.ts';
+import type { Stage } from '../../packages/simulation/test/stages/archive-stage.ts';
+import { mirrored } from '../../packages/simulation/test/stages/mirrors-stage.ts';
+import '../../packages/simulation/test/stages/schemas-stage.ts';
 
 const KEY = { tenant: 'a', id: 1 };
 const REORDERED = { id: 1, tenant: 'a' };

@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { historySeeds } from '../lib/history-seeds.ts';
 import { CONTEXTS as RECORDED, readContexts, recordContexts } from '../upgrade/schemas.ts';
-import { staged } from '../../packages/simulation/test/archive-stage.ts';
-import '../../packages/simulation/test/schemas-stage.ts';
+import { staged } from '../../packages/simulation/test/stages/archive-stage.ts';
+import '../../packages/simulation/test/stages/schemas-stage.ts';
 
 const CONTEXTS = ['', ':.a:', ':.b:'];
 const IDS = [1, 2, 3];

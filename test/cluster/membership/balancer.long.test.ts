@@ -1,4 +1,4 @@
-/** The balancer with real brokers. `packages/simulation/test/balancer.long.test.ts` has the other cases. */
+/** The balancer with real brokers. `packages/simulation/test/membership/balancer.long.test.ts` has the other cases. */
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { TestCluster } from '../../lib/cluster.ts';

@@ -1,7 +1,7 @@
 /**
  * Computes which batches of a log would survive if the power failed now. It reads the synced bytes
  * of the segments, adds those in the write-ahead journal, and stops at the first torn batch or gap.
- * Running the real recovery at each commit would be too slow; `test/durable.test.ts` compares the
+ * Running the real recovery at each commit would be too slow; `test/checkers/durable.test.ts` compares the
  * two.
  */
 import { defined } from '@relevo/base/assert';

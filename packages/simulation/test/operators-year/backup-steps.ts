@@ -1,7 +1,7 @@
 /** What the operator does with points. Each one that `verify` calls intact must restore. */
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
 import { expect } from 'vitest';
-import type { Stage } from '../archive-stage.ts';
+import type { Stage } from '../stages/archive-stage.ts';
 import type { ModelPoint } from './model.ts';
 import { transact } from './topic-steps.ts';
 import { POINT_RETENTION_MS, compare } from './year.ts';

@@ -2,7 +2,7 @@
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
 import type { World } from '@relevo/simulation/world';
 import { expect } from 'vitest';
-import { Stage } from '../archive-stage.ts';
+import { Stage } from '../stages/archive-stage.ts';
 import { valuesIn, visible } from './model.ts';
 import type { ModelPoint, ModelTopic } from './model.ts';
 
