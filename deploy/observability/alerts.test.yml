@@ -992,6 +992,24 @@ tests:
         eval_time: 22m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: RelevoExpiryPaused, once for all nodes
+    interval: 1m
+    input_series:
+      - series: 'relevo_expiry_paused{job="relevo", instance="a"}'
+        values: '0x4 1x9 0x5'
+      - series: 'relevo_expiry_paused{job="relevo", instance="b"}'
+        values: '0x4 1x9 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoExpiryPaused", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoExpiryPaused", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoExpiryPaused", alertstate="firing"}) or vector(0)
+        eval_time: 17m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: RelevoArchiveFailing, but not for a few errors
     interval: 1m
     input_series:

@@ -23,6 +23,7 @@ import type { BalancerImage } from './parts/balancer.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { Degradation, ListenerAddress } from './parts/brokers.ts';
 import type { SecurityChange } from './parts/security.ts';
+import type { LastRun } from './parts/expiry.ts';
 import type { MetadataRecord } from './records.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
 import type { TopicSettings } from './topic-config.ts';
@@ -86,6 +87,15 @@ export interface FinalizeFeatures {
   readonly levels: FeatureLevels;
   /** The brokers that were asked which feature levels they support. */
   readonly brokers: readonly OfBroker[];
+}
+
+/** Records that the cluster runs, which may begin or end a pause; see `expiry-pause.ts`. */
+export interface NoteRun {
+  readonly kind: 'noteRun';
+  readonly wallMs: number;
+  readonly pauseMs: number;
+  /** What this node has noted in memory. It counts while the metadata has no record. */
+  readonly unrecorded: LastRun | undefined;
 }
 
 export interface RegisterBroker {
@@ -589,6 +599,7 @@ export const decided = (records: readonly MetadataRecord[]): Decision<Nothing> =
 export interface Commands {
   readonly activate: { command: Activate; answer: Nothing };
   readonly finalizeFeatures: { command: FinalizeFeatures; answer: BrokerStateAnswer };
+  readonly noteRun: { command: NoteRun; answer: Nothing };
   readonly registerBroker: { command: RegisterBroker; answer: RegisterBrokerAnswer };
   readonly fenceBrokers: { command: FenceBrokers; answer: BrokerStateAnswer };
   readonly unfenceBroker: { command: UnfenceBroker; answer: BrokerStateAnswer };

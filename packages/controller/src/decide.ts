@@ -21,6 +21,7 @@ import { decideRemoval } from './broker-removal.ts';
 import { decideAlterBrokerSettings } from './broker-setting-commands.ts';
 import { decideClaim } from './claims.ts';
 import { decideDegradation } from './degradation.ts';
+import { decideNoteRun } from './expiry-pause.ts';
 import { decideFinalizeFeatures } from './feature-commands.ts';
 import { decideElectFirst } from './first-elections.ts';
 import { decideAlterGroupConfig } from './group-commands.ts';
@@ -54,6 +55,7 @@ type Deciders = {
 const DECIDERS: Deciders = {
   activate: decideActivation,
   finalizeFeatures: decideFinalizeFeatures,
+  noteRun: decideNoteRun,
   registerBroker: decideRegistration,
   fenceBrokers: decideFence,
   unfenceBroker: decideUnfence,

@@ -48,6 +48,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 18: contexts of the schema registry, and unchecked schemas; batches of admin changes.
  * - 19: degraded brokers.
  * - 20: schedules; jobs that outlive their leader, are postponed or cancelled; rate limits of queues.
+ * - 21: `lastRun` records, which pause deletion by age after a gap.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -200,9 +201,12 @@ export const DEGRADATION_LEVEL = 19;
  */
 export const JOBS_LEVEL = 20;
 
+/** From this feature level on, the metadata says when the cluster last ran. */
+export const EXPIRY_LEVEL = 21;
+
 /** The range of levels that this version of Relevo supports for each feature. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 20 }],
+  [METADATA_VERSION, { min: 0, max: 21 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

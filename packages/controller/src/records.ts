@@ -23,6 +23,8 @@ import { COUNTER_FIELDS, COUNTER_RECORDS } from './parts/counters.ts';
 import type { CounterRecord, CountersState } from './parts/counters.ts';
 import { DELETED_USER_FIELDS, DELETED_USER_RECORDS } from './parts/deleted-users.ts';
 import type { DeletedUsersState, UserDeletion } from './parts/deleted-users.ts';
+import { EXPIRY_FIELDS, EXPIRY_RECORDS } from './parts/expiry.ts';
+import type { ExpiryState, LastRun } from './parts/expiry.ts';
 import { GROUP_FIELDS, GROUP_RECORDS } from './parts/groups.ts';
 import type { GroupRecord, GroupsState } from './parts/groups.ts';
 import { MIRROR_FIELDS, MIRROR_RECORDS } from './parts/mirrors.ts';
@@ -50,6 +52,7 @@ export type MetadataState = ClusterState &
   SecurityState &
   DeletedUsersState &
   ClaimsState &
+  ExpiryState &
   AppliedChangesState;
 
 export type MetadataRecord =
@@ -67,6 +70,7 @@ export type MetadataRecord =
   | UserDeletion
   | SecurityRecord
   | ChangeClaim
+  | LastRun
   | AppliedChange;
 
 /**
@@ -88,6 +92,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...DELETED_USER_FIELDS,
   ...SECURITY_FIELDS,
   ...CLAIM_FIELDS,
+  ...EXPIRY_FIELDS,
   ...APPLIED_CHANGE_FIELDS,
 };
 
@@ -106,6 +111,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...DELETED_USER_RECORDS,
   ...SECURITY_RECORDS,
   ...CLAIM_RECORDS,
+  ...EXPIRY_RECORDS,
   ...APPLIED_CHANGE_RECORDS,
 };
 

@@ -220,6 +220,7 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   clusterIdentity: false,
   featureLevel: false,
   undoDefault: false,
+  lastRun: false,
   producerIds: false,
   brokerEpochs: false,
   brokerRegistration: false,

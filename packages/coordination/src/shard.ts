@@ -25,7 +25,12 @@ export interface Now {
   readonly monotonicMs: number;
   /** The time in ms since 1970, for timestamps that are stored or shown. */
   readonly wallMs: number;
+  /** The time of the `ExpiryClock`. Default: `wallMs`. */
+  readonly expiryMs?: number;
 }
+
+/** Returns the time up to which ages count, for whatever is deleted by age. */
+export const expiryMsOf = (now: Now): number => now.expiryMs ?? now.wallMs;
 
 /** Identifies a request that awaits its reply. The coordinator can keep the id, and reply later. */
 export type CallId = number & { readonly __call: never };

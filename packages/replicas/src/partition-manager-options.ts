@@ -1,5 +1,6 @@
 /** The options and dependencies of `PartitionManager`, which runs a broker's replicas. */
 import type { Objects } from '@relevo/archive/objects';
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { ThrottleOf } from '@relevo/controller/copy-limits';
@@ -20,6 +21,7 @@ import type { Lease } from './lease.ts';
 import type { ScrubberOptions } from './integrity/scrubber.ts';
 
 export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
+  readonly expiry: ExpiryClock;
   readonly objects: Objects;
   readonly codecs: CompressionCodecs;
   /** The broker's data directory. The caller opens and closes it. */

@@ -10,6 +10,7 @@
  *     quiet      `replica.quiet.ms`, if nothing is due     no loop
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Clock } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -33,6 +34,7 @@ export interface BackgroundWork {
 
 interface QuiescenceDeps {
   readonly clock: Clock;
+  readonly expiry: ExpiryClock;
   readonly table: PartitionTable;
 }
 
@@ -44,6 +46,8 @@ export class Quiescence {
   #image: ClusterImage = EMPTY_IMAGE;
   /** The wall clock minus the monotonic clock, when all deadlines were last computed. */
   #clockOffsetMs: number;
+  /** How far the expiry time was behind the wall clock at the last review. */
+  #expiryLagMs = 0;
 
   constructor(deps: QuiescenceDeps, quietMs: number, work: readonly BackgroundWork[]) {
     this.#deps = deps;
@@ -54,12 +58,16 @@ export class Quiescence {
 
   /** Wakes the replicas whose deadlines have come, and quiesces idle ones. Call it periodically. */
   review(nowMs: number): void {
-    const { clock, table } = this.#deps;
+    const { clock, expiry, table } = this.#deps;
     const offsetMs = clock.wallMs() - clock.monotonicMs();
     if (Math.abs(offsetMs - this.#clockOffsetMs) > CLOCK_JUMP_MS) {
       this.#clockOffsetMs = offsetMs;
       this.#wakeAll();
     }
+    const lagMs = clock.wallMs() - expiry.nowMs();
+    // The expiry time has caught up, so work is due earlier than was computed.
+    if (lagMs < this.#expiryLagMs - CLOCK_JUMP_MS) this.#wakeAll();
+    this.#expiryLagMs = lagMs;
     for (let due; (due = this.#deadlines.take(nowMs));) due.wake();
     for (const partition of table.active()) {
       if (partition.idleSinceMs !== undefined && partition.isAtRest) partition.rest();

@@ -2,6 +2,7 @@
  * Builds what a broker offers to clients on top of its partitions: services, coordinators, and the
  * doors (protocol front ends) that call them.
  */
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { limitedLogger } from '@relevo/base/limited-logger';
@@ -76,6 +77,7 @@ import { localState } from './mirrors/local-state.ts';
 /** The dependencies of the services that a broker offers to clients. */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly stateBudgets: StateBudgets;
+  readonly expiry: ExpiryClock;
   readonly brokerCalls: BrokerCalls;
   readonly image: () => ClusterImage;
   readonly publisher: MetadataPublisher;
@@ -275,7 +277,7 @@ function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
     controller,
     checkFor: (caller, topicId) => payloadChecks.forBatch(caller, topicId),
   });
-  const coordinatorDeps = { ...env, partitions, internalTopics, brokerCalls };
+  const coordinatorDeps = { ...env, partitions, internalTopics, brokerCalls, expiry: node.expiry };
   return { component, services, internalTopics, coordinatorDeps };
 }
 
@@ -534,6 +536,7 @@ function buildInspection(
   const { pages, recordCodec } = built.stateless.services;
   return createInspection({
     ...env,
+    expiry: node.expiry,
     nodeId,
     access,
     brokerCalls,

@@ -97,6 +97,8 @@ export interface StartOptions {
    * Relevo. Default: the levels of this version.
    */
   readonly features?: SupportedFeatures;
+  /** Whether a gap of more than a day pauses deletion by age. Default: true. Tests that fake the time turn it off. */
+  readonly pausesExpiry?: boolean;
   /** Overrides of the built-in defaults; for tests. */
   readonly defaults?: Pick<ClusterDefaults, 'firstElectionsPerEntry'>;
 }

@@ -30,6 +30,7 @@ import { watchDistance } from '@relevo/node/lifecycle/distance-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import { Reachability } from '@relevo/node/lifecycle/reachability';
 import { retire } from '@relevo/node/lifecycle/retirement';
+import { ExpiryKeeper } from '@relevo/node/metadata/expiry-keeper';
 import { KnownVoters } from '@relevo/node/metadata/known-voters';
 import { createFollower } from '@relevo/node/metadata/metadata-follower';
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
@@ -84,7 +85,12 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const supported = supportedFeatures(config, options.features);
   const stateBudgets = new StateBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
-  const deps = { ...ports, publisher, image, supported, known, objects: new Objects(opened) };
+  const expiry: ExpiryKeeper = new ExpiryKeeper(
+    { ...opened, image, controller: () => controller?.controller },
+    { pauses: options.pausesExpiry ?? true },
+  );
+  const objects = new Objects(opened);
+  const deps = { ...ports, publisher, image, supported, known, objects, expiry };
   const measured = { ...deps, timers: deps.localHealth.timers };
   // Calls to other nodes carry the expected cluster id. A mismatch is retried, because stale DNS
   // may have caused it. On a node's very first start, a wrong `cluster.id` is the likelier cause.
@@ -197,6 +203,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     ...(controller === undefined ? [] : [controllerComponent(controller)]),
     { name: 'listeners, closed', stop: () => listeners.close() },
     { name: 'metadata follower', start: () => follower?.start(), stop: () => follower?.close() },
+    expiry,
     ...(partitions === undefined ? [] : [partitionsComponent(partitions)]),
     ...(lifecycle && partitions
       ? [loadReportsComponent(config, partitions, { ...deps, client, lifecycle })]

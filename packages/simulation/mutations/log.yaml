@@ -510,8 +510,8 @@
   edits:
     - file: log/src/compaction/compacted-batch.ts
       right: |-
-        const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs && rules.dropsTombstones;
+        const isOver = horizonMs !== undefined && horizonMs <= rules.expiryMs && rules.dropsTombstones;
       wrong: |-
-        const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs;
+        const isOver = horizonMs !== undefined && horizonMs <= rules.expiryMs;
   caughtBy: { scenario: compaction, seed: 143 }
   says: the latest value

@@ -169,6 +169,7 @@ export class Broker {
       life,
       ports,
       node: createNode(config, ports, {
+        pausesExpiry: false,
         components: ({ image }) => {
           run.image = image;
           return [];

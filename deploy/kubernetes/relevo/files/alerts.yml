@@ -443,6 +443,17 @@ groups:
             A restore would lose all that was written since then. `relevo backup status` says why:
             a point needs the store, and a leader for every partition.
 
+      - alert: RelevoExpiryPaused
+        expr: max by (namespace, job) (relevo_expiry_paused) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.job }} has paused deletion by age after a gap of more than a day'
+          description: >-
+            Either the cluster was stopped for that long, or its clocks are wrong. Correct wrong
+            clocks before the pause ends, or all that seems old is deleted. `relevo doctor` says when
+            it ends, and how to end or extend it.
+
       - alert: RelevoArchiveFailing
         expr: sum by (namespace, job) (rate(relevo_archive_errors_total{code=~"UNAVAILABLE|REFUSED"}[5m])) > 0.1 * sum by (namespace, job) (rate(relevo_archive_requests_total[5m]))
         for: 10m

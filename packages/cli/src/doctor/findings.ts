@@ -23,6 +23,7 @@ export type Check =
   | 'zones'
   | 'moves'
   | 'deleted-topics'
+  | 'expiry'
   | 'archive'
   | 'mirrors'
   | 'listeners'

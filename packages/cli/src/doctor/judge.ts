@@ -4,6 +4,7 @@ import type { Finding } from './findings.ts';
 import { judgeArchive } from './judge-archive.ts';
 import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from './judge-cluster.ts';
 import { judgeDeletedTopics } from './judge-deleted-topics.ts';
+import { judgeExpiry } from './judge-expiry.ts';
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
 import { judgeLoad } from './judge-load.ts';
 import { judgeMirrors } from './judge-mirrors.ts';
@@ -28,6 +29,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeZones(facts),
   ...judgeMoves(facts),
   ...judgeDeletedTopics(facts),
+  ...judgeExpiry(facts),
   ...judgeArchive(facts),
   ...judgeMirrors(facts),
   ...judgeListeners(facts),

@@ -19,6 +19,7 @@ import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { Adoption } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
+import { expiryMsOf } from '../shard.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
 import { adoptOffsets } from './adopted-offsets.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
@@ -347,7 +348,7 @@ export class GroupOffsets {
       if (isRegular)
         this.#nextCheckMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
       this.#nextSweepMs = this.#nextCheckMs;
-      this.#sweep = this.#expired(now.wallMs, isRegular);
+      this.#sweep = this.#expired(now, isRegular);
     }
     const next = this.#sweep.next();
     if (next.done !== true) return next.value;
@@ -360,7 +361,7 @@ export class GroupOffsets {
    * Kafka, a group that had no offsets to begin with is deleted only by the periodic check
    * (`isRegular`), not by the extra check after a topic deletion.
    */
-  *#expired(nowMs: number, isRegular: boolean): Generator<readonly CoordinatorRecord[], void> {
+  *#expired(now: Now, isRegular: boolean): Generator<readonly CoordinatorRecord[], void> {
     let records: CoordinatorRecord[] = [];
     let checked = 0;
     for (const group of this.#deps.groupIds()) {
@@ -377,13 +378,13 @@ export class GroupOffsets {
         }
         // Skip partitions with an offset commit in an open transaction: a tombstone would cancel
         // it.
-        const expired = this.#expiredOf(topic, offsets, rules, nowMs).filter(
+        const expired = this.#expiredOf(topic, offsets, rules, expiryMsOf(now)).filter(
           (partition) => !this.#pending.has({ group, topic, partition }),
         );
         for (const partition of expired) records.push(tombstone(group, topic, partition));
         hadOffsets = true;
         if (expired.length < offsets.count) isEmpty = false;
-        const renewal = this.mirrored.renewal(group, topic, offsets, rules, nowMs);
+        const renewal = this.mirrored.renewal(group, topic, offsets, rules, now.wallMs);
         records.push(...renewal.records);
         checked += offsets.count + (EXPIRY_SLICE * renewal.bytes) / COMMIT_BYTES_MAX;
       }

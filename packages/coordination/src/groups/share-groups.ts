@@ -15,6 +15,7 @@ import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
 import { ofType, targetOf } from '../carried/entries.ts';
 import type { Adoption } from '../carried/entries.ts';
+import { expiryMsOf } from '../shard.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, Steps } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
 import { checkEmpty } from './group-deletions.ts';
@@ -325,8 +326,8 @@ export class ShareGroups {
     const expired = [...this.#groups.values()].filter(
       ({ members, changedMs, topicIds }) =>
         members.size === 0 &&
-        now.wallMs - changedMs >= offsetsRetentionMs &&
-        this.#settings.isExpiryPaused?.(now.wallMs) !== true &&
+        expiryMsOf(now) - changedMs >= offsetsRetentionMs &&
+        this.#settings.isExpiryPaused?.(expiryMsOf(now)) !== true &&
         [...topicIds].every(
           (topicId) =>
             this.#deps.topics.byId(topicId) === undefined && !this.#deps.topics.isHidden(topicId),

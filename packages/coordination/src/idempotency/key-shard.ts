@@ -4,7 +4,7 @@
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { StateSizes } from '@relevo/base/state-budgets';
-import { NOTHING } from '../shard.ts';
+import { expiryMsOf, NOTHING } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
@@ -85,14 +85,15 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     this.#bytes += ENTRY_BYTES + value.length;
   }
 
-  tick({ wallMs, monotonicMs }: Now): KeyDecision {
+  tick(now: Now): KeyDecision {
+    const expiryMs = expiryMsOf(now);
     const records: CoordinatorRecord[] = [];
     for (const [key, { changedMs }] of this.#entries) {
-      if (changedMs + this.#options.retentionMs > wallMs || records.length === EXPIRIES_PER_SWEEP)
+      if (changedMs + this.#options.retentionMs > expiryMs || records.length === EXPIRIES_PER_SWEEP)
         break;
       records.push({ key: utf8Encode(key), value: null });
     }
-    this.#sweepMs = monotonicMs + SWEEP_MS;
+    this.#sweepMs = now.monotonicMs + SWEEP_MS;
     return { ...NOTHING, records };
   }
 

@@ -8,7 +8,7 @@ import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import { covers } from '@relevo/domain/mqtt-names';
 import type { Adoption } from '../carried/entries.ts';
-import { NOTHING } from '../shard.ts';
+import { expiryMsOf, NOTHING } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
@@ -140,7 +140,7 @@ export class RetainedShard implements Shard<
         : this.#stored.write(partition, { offset }),
     );
     for (let count = 0; count < DELETIONS_MAX; count++) {
-      const name = this.#expiries.take(now.wallMs);
+      const name = this.#expiries.take(expiryMsOf(now));
       if (name === undefined) {
         this.#tickMs = now.monotonicMs + TICK_MS;
         break;

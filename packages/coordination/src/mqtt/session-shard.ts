@@ -11,7 +11,7 @@ import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import type { MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
 import type { Adoption } from '../carried/entries.ts';
-import { NOTHING } from '../shard.ts';
+import { expiryMsOf, NOTHING } from '../shard.ts';
 import type {
   CallId,
   CallRefusal,
@@ -105,6 +105,8 @@ export class SessionShard implements Shard<
   readonly #hosts = new Hosts();
   /** When each offline client's will or session expiry is due. It is wall-clock time, so that it survives failover. */
   readonly #offline = new DeadlineQueue<string>();
+  /** The offline sessions that end by the expiry time; see `isLasting`. */
+  readonly #lasting = new DeadlineQueue<string>();
   readonly #ended = new DeadlineQueue<string>();
   readonly #placeWill: PlaceWill;
   readonly #owners: SessionOwners;
@@ -413,7 +415,9 @@ export class SessionShard implements Shard<
 
   *#dueChanges(now: Now): Generator<Change> {
     yield* this.#losses(this.#hosts.lost(now.monotonicMs), now);
-    for (let id; (id = this.#offline.take(now.wallMs)) !== undefined;) {
+    const nextDue = (): string | undefined =>
+      this.#offline.take(now.wallMs) ?? this.#lasting.take(expiryMsOf(now));
+    for (let id; (id = nextDue()) !== undefined;) {
       const client = this.#clients.rows.get(id);
       if (client !== undefined) yield this.#age(client, now);
     }
@@ -435,12 +439,15 @@ export class SessionShard implements Shard<
   #schedule(id: string): void {
     const client = this.#clients.rows.get(id);
     this.#offline.delete(id);
+    this.#lasting.delete(id);
     this.#ended.delete(id);
     if (client?.state === 'ended')
       this.#ended.set(id, after(client, client.expirySeconds) + ENDED_MS);
     if (client?.state !== 'offline') return;
     const { delaySeconds = Infinity } = this.#wills.rows.get(id) ?? {};
-    this.#offline.set(id, after(client, Math.min(client.expirySeconds, delaySeconds)));
+    const seconds = Math.min(isLasting(client) ? Infinity : client.expirySeconds, delaySeconds);
+    if (seconds < Infinity) this.#offline.set(id, after(client, seconds));
+    if (isLasting(client)) this.#lasting.set(id, after(client, client.expirySeconds));
   }
 
   #isWillDue(client: StoredClient, { wallMs }: Now): boolean {
@@ -518,8 +525,14 @@ const offline = (client: StoredClient, reason: string, { wallMs }: Now): StoredC
 const after = ({ lastLeft }: StoredClient, seconds: number): number =>
   (lastLeft?.atMs ?? 0) + 1000 * seconds;
 
-const isExpired = (client: StoredClient, { wallMs }: Now): boolean =>
-  after(client, client.expirySeconds) <= wallMs;
+/**
+ * Whether the session is kept like a group's offsets, also while deletion by age is paused. One that
+ * lasts less than a day is a timeout, on which its client and its will rely.
+ */
+const isLasting = ({ expirySeconds }: StoredClient): boolean => expirySeconds >= 24 * 3600;
+
+const isExpired = (client: StoredClient, now: Now): boolean =>
+  after(client, client.expirySeconds) <= (isLasting(client) ? expiryMsOf(now) : now.wallMs);
 
 export const isSameConnection = (one: ConnectionId, other: ConnectionId | undefined): boolean =>
   one.host === other?.host && one.serial === other.serial;

@@ -13,7 +13,7 @@ import type { Adoption } from '../carried/entries.ts';
 import type { LowestOffset } from '../groups/group-calls.ts';
 import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';
 import { recordOf } from '../record-of.ts';
-import { NOTHING } from '../shard.ts';
+import { expiryMsOf, NOTHING } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
@@ -392,7 +392,7 @@ export class ShareShard implements Shard<
   }
 
   /** Yields tombstones for state that is no longer used. Each list must be written atomically. */
-  *#garbage({ wallMs }: Now): Generator<readonly CoordinatorRecord[]> {
+  *#garbage(now: Now): Generator<readonly CoordinatorRecord[]> {
     const used = new Set<string>();
     for (const state of this.#states.all()) {
       const isHidden = this.#deps.topics.isHidden(state.key.topicId);
@@ -400,7 +400,7 @@ export class ShareShard implements Shard<
       else yield tombstonesOf(state);
     }
     for (const record of this.#states.unusedPages(used)) yield [record];
-    for (const record of this.#notes.unused(used, wallMs)) yield [record];
+    for (const record of this.#notes.unused(used, expiryMsOf(now))) yield [record];
   }
 }
 

@@ -8,7 +8,7 @@
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
 import type { StateSizes } from '@relevo/base/state-budgets';
-import { NOTHING } from '../shard.ts';
+import { expiryMsOf, NOTHING } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, NewState, Now, Reply, Shard } from '../shard.ts';
 import { isOpen, isPrepared, isValidIdentity } from './transaction.ts';
 import type { TopicPartitions, Transaction } from './transaction.ts';
@@ -340,9 +340,10 @@ export class TransactionShard implements Shard<
     } else if (known.state === 'Ongoing') {
       this.#deadlines.timeout.set(id, deadlineMs(known.startedMs, known.timeoutMs, now));
     } else {
+      const aged = { ...now, wallMs: expiryMsOf(now) };
       this.#deadlines.expiry.set(
         id,
-        deadlineMs(known.updatedMs, this.#settings.idExpirationMs, now),
+        deadlineMs(known.updatedMs, this.#settings.idExpirationMs, aged),
       );
     }
   }

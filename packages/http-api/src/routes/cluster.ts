@@ -72,6 +72,13 @@ export const CLUSTER_ROUTES = {
       underMinIsr: number,
       offline: number,
       notPreferred: number,
+      expiryPause: z
+        .object({
+          heldMs: number.describe('Ages are counted up to this time.'),
+          untilMs: number.describe('0: no controller has confirmed the gap.'),
+        })
+        .optional()
+        .describe('Set while deletion by age is paused, after a gap of more than a day.'),
       ailing: z.array(z.object({ topic: string, partition: number, offline: ids, why: string })),
     }),
   },

@@ -3,6 +3,7 @@
  * sizes of their logs. A broker that does not answer soon is left out.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
@@ -53,6 +54,7 @@ export interface OverviewDeps extends Known, OverloadDeps {
   readonly brokerCalls: BrokerCalls;
   readonly brokerSettings: BrokerSettings;
   readonly threadBudget: ThreadBudget;
+  readonly expiry: ExpiryClock;
   readonly logs: LogDirs;
   readonly groups: GroupHost;
   readonly lagHistory: LagHistory;
@@ -110,6 +112,11 @@ export class Overview {
         }
       );
     };
+  }
+
+  /** The pause of deletion by age, as this broker knows it. Does no authorization. */
+  expiryPause(): ExpiryPause | undefined {
+    return this.#deps.expiry.pause();
   }
 
   async resources(caller: Caller): Promise<ReadonlyMap<number, ResourceUse>> {

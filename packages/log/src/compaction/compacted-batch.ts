@@ -56,6 +56,8 @@ export interface CompactionRules {
   /** The offset after the last record whose key is in `map`. It may be within a batch. */
   readonly upTo: number;
   readonly nowMs: number;
+  /** The time that delete horizons are compared with. New horizons count from `nowMs`. */
+  readonly expiryMs: number;
   readonly deleteRetentionMs: number;
   /** Whether tombstones may be removed once their delete horizon has passed. */
   readonly dropsTombstones: boolean;
@@ -131,7 +133,7 @@ export function* compactRecords(
   const cursor = cursorOf(batch);
   const isNew = header.nextOffset > rules.from;
   const horizonMs = isNew ? undefined : horizonOf(header);
-  const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs && rules.dropsTombstones;
+  const isOver = horizonMs !== undefined && horizonMs <= rules.expiryMs && rules.dropsTombstones;
   /** The byte ranges of the records to keep, as a flat list: start, end, start, end, … */
   const runs: number[] = [];
   let count = 0;
@@ -179,7 +181,7 @@ export function* compactMarker(
   isListed: boolean,
 ): Work<LeftRecords> {
   const horizonMs = horizonOf(batch.header);
-  const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs;
+  const isOver = horizonMs !== undefined && horizonMs <= rules.expiryMs;
   if (isOver && rules.dropsTombstones && !isListed) return { kind: 'none' };
   const deleteHorizonMs = horizonMs ?? newHorizon(rules);
   // Schedule another compaction for the time when this transaction marker expires. Skip that if the

@@ -75,6 +75,8 @@ export interface CompactionTools {
   /** The memory limit for the map from keys to their latest offsets. */
   readonly mapBytes: number;
   readonly nowMs: number;
+  /** Only tombstones and markers that have expired by this time are removed. Default: `nowMs`. */
+  readonly expiryMs?: number;
   /**
    * Whether expired tombstones and transaction markers may be removed. False while a replica is out
    * of sync, because it may not have fetched them yet. It would then keep a deleted key, or an open
@@ -191,7 +193,7 @@ export class CompactionPass {
     const upTo = yield* this.#noteKeys(all.filter(({ nextOffset }) => nextOffset > from));
     await gapsFile.allow({ below: end });
     this.#assertCurrent();
-    const { nowMs, dropsTombstones } = this.#tools;
+    const { nowMs, expiryMs = nowMs, dropsTombstones } = this.#tools;
     const { deleteRetentionMs, segmentBytes } = this.#host.config();
     let firstHorizonMs = Infinity;
     const rules: CompactionRules = {
@@ -199,6 +201,7 @@ export class CompactionPass {
       from,
       upTo,
       nowMs,
+      expiryMs,
       deleteRetentionMs,
       dropsTombstones,
       onTombstonesKept: (horizonMs) => {

@@ -1,3 +1,4 @@
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Catalog } from '@relevo/archive/catalog';
 import type { Objects } from '@relevo/archive/objects';
 import type { DistanceDeps } from '@relevo/base/distance';
@@ -17,6 +18,7 @@ export interface ArchiveControllerDeps
     > {
   readonly controller: Pick<ControllerService, 'execute' | 'confirmed' | 'isActive'>;
   readonly brokerCalls: Pick<BrokerCalls, 'call' | 'sender'>;
+  readonly expiry: ExpiryClock;
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly topicDefaults: TopicSettings;

@@ -264,9 +264,9 @@ export class ArchiveKeeper {
   }
 
   #expired(): PointChange[] {
-    const { image, clock, settings } = this.#deps;
+    const { image, expiry, settings } = this.#deps;
     const points = [...image().points.values()];
-    return expiredPoints(points, clock.wallMs(), settings.current['backup.retention.ms']).filter(
+    return expiredPoints(points, expiry.nowMs(), settings.current['backup.retention.ms']).filter(
       ({ id }) => !this.#undeletable.has(id),
     );
   }
@@ -413,7 +413,8 @@ export class ArchiveKeeper {
             'the one that was started from a copy of the disks, or run "relevo backup reset" on it',
         );
       }
-      if (ageMs < retentionMs || !(await this.#withdraw(generation, id))) strays.push(head);
+      const isKept = ageMs < retentionMs || this.#deps.expiry.pause() !== undefined;
+      if (isKept || !(await this.#withdraw(generation, id))) strays.push(head);
     }
     return strays;
   }

@@ -116,7 +116,7 @@ export const archiveRows = {
   },
   'backup.restore.pause.ms': {
     schema: integer(0, 3650 * DAY_MS).default(DAY_MS),
-    text: 'After a restore, retention and the expiry of offsets wait this long.',
+    text: 'After a restore, or a gap of more than a day since the cluster last ran, deletion by age waits this long. 0 ends a pause.',
     scope: 'cluster',
   },
   'erasure.deadline.ms': {

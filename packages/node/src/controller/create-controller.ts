@@ -1,4 +1,5 @@
 import { messageOf } from '@relevo/base/errors';
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports, Route } from '@relevo/base/ports';
@@ -32,6 +33,7 @@ import { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerDeps extends LocalHealthDeps, Ports {
   readonly publisher: MetadataPublisher;
+  readonly expiry: ExpiryClock;
   readonly settings: NodeSettings;
   readonly directory: LogDirectory;
   readonly known: KnownVoters;

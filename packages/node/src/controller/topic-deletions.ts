@@ -1,6 +1,7 @@
 /** Deletes, restores and purges topics on the active controller: on request, and as `PurgePolicy` says. */
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { messageOf } from '@relevo/base/errors';
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { route } from '@relevo/base/ports';
 import type { Counter, Ports, Route, TimerHandle } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/cluster-load';
@@ -19,6 +20,7 @@ const PURGES_PER_BATCH = 100;
 
 export interface TopicDeletionsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
   readonly controller: Pick<ControllerService, 'execute' | 'isActive'>;
+  readonly expiry: ExpiryClock;
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly load: ClusterLoad;
@@ -127,13 +129,13 @@ export class TopicDeletions {
   }
 
   async #review(): Promise<void> {
-    const { controller, clock, image, settings } = this.#deps;
+    const { controller, clock, expiry, image, settings } = this.#deps;
     if (!controller.isActive()) return;
     const limits = {
       periodMs: this.#periodMs,
       partitionsMax: settings.current['deleted.topic.partitions.max'],
     };
-    const now = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
+    const now = { wallMs: expiry.nowMs(), monotonicMs: clock.monotonicMs() };
     const due = [...this.#policy.due(image(), limits, now)];
     for (const cause of new Set(due.map(([, why]) => why))) {
       const topics = due.flatMap(([topic, why]) => (why === cause ? [topic] : []));

@@ -1,3 +1,4 @@
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
@@ -23,6 +24,7 @@ import { Groups } from './groups.ts';
 import { ImageCatalog } from './image-catalog.ts';
 
 export interface CreateGroupsDeps extends Ports {
+  readonly expiry: ExpiryClock;
   readonly stateBudgets: StateBudgets;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly image: () => ClusterImage;

@@ -12,6 +12,7 @@
  * loads a new one.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -82,6 +83,7 @@ interface EarlyCall<Request, Response> {
 export interface RunningShardDeps extends ShardLogDeps {
   readonly stateBudgets: StateBudgets;
   readonly clock: Clock;
+  readonly expiry: ExpiryClock;
   readonly timers: Timers;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
@@ -449,12 +451,13 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
-    const { sessions, clock } = this.#deps;
+    const { sessions, clock, expiry } = this.#deps;
     try {
       // Read the clock for group members' session timeouts. All of this topic's coordinators on the
       // broker share it, and it stands still while the broker has no contact with the controller.
       const monotonicMs = sessions.nowMs();
-      const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
+      const now = { monotonicMs, wallMs: clock.wallMs(), expiryMs: expiry.nowMs() };
+      const isTaken = this.#applyDecision(ask(now));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
       // The coordinator has handled timeouts, but could not write the resulting records. No client
       // will retry that work, so mark the coordinator to be reloaded from its log.

@@ -3,6 +3,7 @@
  * this broker leads. Nothing else may write to the topic.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Crc32c, Ports, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
@@ -33,6 +34,7 @@ export interface ShardHostDeps extends Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'metrics'
 > {
+  readonly expiry: ExpiryClock;
   readonly stateBudgets: StateBudgets;
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;

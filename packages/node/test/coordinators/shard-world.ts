@@ -119,6 +119,7 @@ export class ShardWorld extends PartitionWorld {
             ...ports,
             partitions,
             stateBudgets: new StateBudgets(Infinity),
+            expiry: { nowMs: () => ports.clock.wallMs(), pause: () => undefined },
             codecs: simulatedCodecs,
           },
           {

@@ -5,6 +5,7 @@ import type { Catalog } from '@relevo/archive/catalog';
 import type { NewObject, Objects } from '@relevo/archive/objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
 import type { DistanceDeps } from '@relevo/base/distance';
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
@@ -44,6 +45,7 @@ export interface ArchiveEnvironment
   extends
     DistanceDeps,
     Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'> {
+  readonly expiry: ExpiryClock;
   readonly localId: BrokerId;
   readonly table: PartitionTable;
   readonly holds: WatermarkHolds;

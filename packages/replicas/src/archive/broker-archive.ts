@@ -191,7 +191,7 @@ export class BrokerArchive implements BackgroundWork {
     if (hasWork(uploading) || hasWork(checking) || this.points.limitOf(partition) < Infinity)
       return 0;
     const uploadInMs = isTiered || this.#parts.options.backsUp ? uploader.dueInMs : Infinity;
-    const pausedMs = partition.retentionPausedUntilMs - this.#deps.clock.wallMs();
+    const pausedMs = partition.retentionPausedUntilMs - this.#deps.expiry.nowMs();
     return Math.min(uploadInMs, Math.max(retention.dueInMs, pausedMs), refresh.dueInMs);
   }
 

@@ -33,14 +33,14 @@ export class RemoteRetention {
    */
   keptBytes = 0;
   readonly #uploader: Uploader;
-  readonly #parts: Pick<ArchiveParts, 'clock' | 'remote'>;
+  readonly #parts: Pick<ArchiveParts, 'expiry' | 'remote'>;
   /**
    * Caches the partition's oldest offset range in the object store, which saves a request in each
    * run of retention. Valid as long as the records in the object store start at offset `from`.
    */
   #oldest: { readonly from: number; readonly range: Range } | undefined;
 
-  constructor(uploader: Uploader, parts: Pick<ArchiveParts, 'clock' | 'remote'>) {
+  constructor(uploader: Uploader, parts: Pick<ArchiveParts, 'expiry' | 'remote'>) {
     this.#uploader = uploader;
     this.#parts = parts;
   }
@@ -143,6 +143,6 @@ export class RemoteRetention {
   }
 
   #ageMs({ endsMs }: Range): number {
-    return this.#parts.clock.wallMs() - endsMs;
+    return this.#parts.expiry.nowMs() - endsMs;
   }
 }

@@ -6,6 +6,7 @@
  *
  * Compaction yields to the event loop every few milliseconds.
  */
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { SECRET_BYTES } from '@relevo/log/compaction/key-digest';
@@ -48,6 +49,7 @@ export interface CleanerDeps {
   readonly logger: Logger;
   readonly codecs: CompressionCodecs;
   readonly cleanerMetrics: CleanerMetrics;
+  readonly expiry: ExpiryClock;
   readonly table: PartitionTable;
   readonly archive: Pick<BrokerArchive, 'readsUpTo' | 'startsInPointer'>;
   /** Whether compaction may run: all brokers must support the offset gaps that it leaves. */
@@ -104,7 +106,7 @@ export class Cleaner implements BackgroundWork {
   dueInMs(partition: Partition): number {
     const { log } = partition;
     if (!log.config.isCompacted) return Infinity;
-    const nowMs = this.#deps.clock.wallMs();
+    const nowMs = this.#deps.expiry.nowMs();
     return this.#dirtOf(partition, nowMs)?.isDue === false ? log.compaction.dueInMs(nowMs) : 0;
   }
 
@@ -135,8 +137,8 @@ export class Cleaner implements BackgroundWork {
   }
 
   #next(): Candidate | undefined {
-    const { table, clock, cleanerMetrics } = this.#deps;
-    const nowMs = clock.wallMs();
+    const { table, clock, expiry, cleanerMetrics } = this.#deps;
+    const nowMs = expiry.nowMs();
     let next: Candidate | undefined;
     const totals = { uncleanable: 0, uncleanableBytes: 0, delayMs: 0 };
     for (const partition of table.awake()) {
@@ -195,7 +197,7 @@ export class Cleaner implements BackgroundWork {
   }
 
   async #compact({ partition, dirt }: Candidate): Promise<void> {
-    const { clock, random, codecs, cleanerMetrics } = this.#deps;
+    const { clock, expiry, random, codecs, cleanerMetrics } = this.#deps;
     const { log } = partition;
     this.#isCompacting = true;
     const startedMs = clock.monotonicMs();
@@ -204,6 +206,7 @@ export class Cleaner implements BackgroundWork {
       secret: random.bytes(SECRET_BYTES),
       mapBytes: this.#options.mapBytes,
       nowMs: clock.wallMs(),
+      expiryMs: expiry.nowMs(),
       dropsTombstones: this.#dropsTombstones(partition),
     });
     const pace = new TurnPace(this.#deps, CLEANER_SLICE_MS);

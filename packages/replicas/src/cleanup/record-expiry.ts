@@ -64,21 +64,24 @@ export class RecordExpiry {
     const { retentionMs } = log.config;
     if (leader === undefined || (retentionMs < 0 && start === 0)) return undefined;
     const expiredBeforeMs = retentionMs < 0 ? -Infinity : clock.wallMs() - retentionMs;
+    const dueBeforeMs = retention.expiryMs(partition) - retentionMs;
     const hold = retention.holdOn(partition);
     let end = start;
     let obstacle: Obstacle | undefined;
     for await (const { header } of this.#batches(start)) {
       const { baseOffset, nextOffset, maxTimestamp } = header;
       const isExpired = maxTimestamp >= 0 && maxTimestamp < expiredBeforeMs;
-      if (isExpired && nextOffset <= (hold?.from ?? Infinity)) {
+      if (isExpired && maxTimestamp < dueBeforeMs && nextOffset <= (hold?.from ?? Infinity)) {
         end = nextOffset;
         continue;
       }
       if (baseOffset < start) {
         const why = `the deleted offsets ${baseOffset} to ${start - 1} share a batch with later records: delete the records before offset ${nextOffset}`;
         obstacle = { why, isUrgent: true };
-      } else if (isExpired && hold !== undefined)
-        obstacle = { why: hold.why, isUrgent: maxTimestamp < expiredBeforeMs - graceMs };
+      } else if (isExpired) {
+        const why = hold?.why ?? 'deletion by age is paused: see "relevo doctor"';
+        obstacle = { why, isUrgent: maxTimestamp < expiredBeforeMs - graceMs };
+      }
       break;
     }
     if (partition.leader !== leader || log.config.retentionMs !== retentionMs)

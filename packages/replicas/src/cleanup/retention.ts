@@ -16,6 +16,7 @@
  * For a tiered log with records in the object store, `archive/remote-retention.ts` applies the
  * retention. This file only deletes such a log's local segments, once they are uploaded.
  */
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
@@ -46,6 +47,7 @@ const UNLIMITED = { retentionMs: -1, retentionBytes: -1 };
 
 export interface RetentionDeps {
   readonly clock: Clock;
+  readonly expiry: ExpiryClock;
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
@@ -73,12 +75,13 @@ export class Retention implements BackgroundWork {
     this.#deps = deps;
   }
 
-  /** Applies retention to all non-idle logs. If the disk is nearly full, also to idle tiered or restored logs. */
+  /** Applies retention to all non-idle logs. If the disk is nearly full, also to idle tiered or paused logs. */
   run(): void {
-    const { table, space, clock } = this.#deps;
+    const { table, space, clock, expiry } = this.#deps;
+    const isPaused = expiry.pause() !== undefined;
     if (space.isLow)
       for (const partition of table.values())
-        if (partition.isTiered || partition.pointer.pausedUntilMs > clock.wallMs())
+        if (isPaused || partition.isTiered || partition.pointer.pausedUntilMs > clock.wallMs())
           partition.wake();
     this.#applySome(table.awake(), 0, 0);
   }
@@ -88,8 +91,8 @@ export class Retention implements BackgroundWork {
     if (settings === undefined) return Infinity;
     if (this.kept(partition).bytes > 0) return 0;
     const { log, isTiered } = partition;
-    const nowMs = this.#deps.clock.wallMs();
-    const localMs = isTiered ? log.retentionDueInMs(nowMs, localRetention(settings)) : Infinity;
+    const [wallMs, nowMs] = [this.#deps.clock.wallMs(), this.expiryMs(partition)];
+    const localMs = isTiered ? log.retentionDueInMs(wallMs, localRetention(settings)) : Infinity;
     const pausedMs = partition.retentionPausedUntilMs - nowMs;
     // Even paused retention must expire producer ids, and delete segments below the log start.
     const restMs = pausedMs > 0 ? log.retentionDueInMs(nowMs, UNLIMITED) : Infinity;
@@ -118,6 +121,12 @@ export class Retention implements BackgroundWork {
       });
       return 0;
     }
+  }
+
+  /** The time up to which the ages of a replica's records count. A full disk overrides a pause. */
+  expiryMs(partition: Partition): number {
+    const { clock, expiry } = this.#deps;
+    return this.#needsRoom(partition) ? clock.wallMs() : expiry.nowMs();
   }
 
   /** Runs retention at once if the disk is almost full. Call it every few seconds. */
@@ -182,7 +191,7 @@ export class Retention implements BackgroundWork {
   }
 
   #apply(partition: Partition): number {
-    const { archive, clock } = this.#deps;
+    const { archive } = this.#deps;
     const { log, leader: role, highWatermark, localLogStartOffset: before } = partition;
     let keptBytes = 0;
     const holdNow = (): RetentionHold | undefined =>
@@ -192,7 +201,7 @@ export class Retention implements BackgroundWork {
     // instead. A follower of a tiered log only deletes what its leader has deleted.
     const waits = isPaused || archive.startsInPointer(partition) || (!role && partition.isTiered);
     const hold = waits ? keepFrom(before) : holdNow();
-    log.applyRetention(clock.wallMs(), highWatermark, hold);
+    log.applyRetention(this.expiryMs(partition), highWatermark, hold);
     if (role === undefined) return keptBytes;
     const deleted = (by: RetentionHold | undefined): void => this.#deleted(partition, role, by);
     if (partition.localLogStartOffset > before) deleted(hold);
@@ -207,14 +216,14 @@ export class Retention implements BackgroundWork {
    * what is deleted.
    */
   #isPaused(partition: Partition): boolean {
-    const { archive, clock, space } = this.#deps;
+    const { archive, expiry, space } = this.#deps;
     if (archive.points.limitOf(partition) < Infinity) {
       if (space.isLow) void archive.points.makeWay(partition);
       return true;
     }
     if (partition.isMirrored) return true;
     const { pausedUntilMs, seed } = partition.pointer;
-    return seed !== undefined || (clock.wallMs() < pausedUntilMs && !this.#needsRoom(partition));
+    return seed !== undefined || (expiry.nowMs() < pausedUntilMs && !this.#needsRoom(partition));
   }
 
   /**
@@ -227,8 +236,8 @@ export class Retention implements BackgroundWork {
   }
 
   /**
-   * Applies `local.retention.*` to a tiered log. Followers only roll their segments by these
-   * settings, and delete what their leader has deleted.
+   * Applies `local.retention.*` to a tiered log. That loses no records, so it is never paused.
+   * Followers only roll their segments by these settings, and delete what their leader has deleted.
    */
   #applyLocal(partition: Partition): void {
     const { archive, clock, space } = this.#deps;

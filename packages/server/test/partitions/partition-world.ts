@@ -326,6 +326,7 @@ export class PartitionWorld {
           codecs,
           directory,
           objects: new Objects(ports),
+          expiry: { nowMs: () => ports.clock.wallMs(), pause: () => undefined },
           commitPointers: () => Promise.reject(new Error('this world has no store')),
           alterPartitions: (request) => this.#alter(broker, request),
           reportReplicas: async ({ brokerId: of, brokerEpoch: epoch, replicas }) => {

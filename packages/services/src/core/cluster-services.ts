@@ -1,4 +1,5 @@
 /** The client-facing services that run on every node, including controller-only nodes. */
+import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Component } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
@@ -31,6 +32,7 @@ export interface ClusterServicesDeps
     Pick<NodeDeps, 'certificates' | 'tlsRefusal' | 'metrics'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
+  readonly expiry: ExpiryClock;
   readonly freshness: MetadataFreshness;
   /** The broker's session with the controller, or undefined if the node is not a broker. */
   readonly lifecycle: BrokerLifecycle | undefined;
@@ -73,6 +75,7 @@ export function createClusterServices(
       membership: health.membership,
       tlsRefusal: deps.tlsRefusal?.() ?? '',
       certificates: deps.certificates?.() ?? [],
+      expiryPause: deps.expiry.pause(),
       aclMode: deps.access.mode,
       offline: health.offline,
       disk: health.disk,

@@ -1,3 +1,4 @@
+import type { ExpiryPause } from '@relevo/base/expiry-clock';
 import type { CertificateExpiry } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
@@ -30,6 +31,7 @@ export interface NodeState {
   };
   readonly certificates: readonly CertificateExpiry[];
   readonly tlsRefusal: string;
+  readonly expiryPause: ExpiryPause | undefined;
   readonly aclMode: string;
   readonly overloads: readonly Overload[];
 }
@@ -87,6 +89,7 @@ export const describeNode = (
       : 'certificate',
   certificates: state.certificates,
   tlsRefusal: state.tlsRefusal,
+  expiryPause: state.expiryPause,
   aclMode: state.aclMode,
   securityTransition: config['security.transition'],
   offlineReplicas: listed(state.offline),

@@ -11,6 +11,7 @@ import { CLIENT_DRILLS } from './client-drills.ts';
 import { DAMAGE_DRILLS } from './damage-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
+import { EXPIRY_DRILLS } from './expiry-drills.ts';
 import { GROUP_DRILLS } from './group-drills.ts';
 import { MOVE_DRILLS } from './move-drills.ts';
 import { MQTT_DRILLS } from './mqtt-drills.ts';
@@ -30,6 +31,7 @@ const SCRIPTS = [
   MQTT_TAKEOVER_DRILLS,
   ARCHIVE_DRILLS,
   QUIET_DRILLS,
+  EXPIRY_DRILLS,
 ].flatMap((drills) => Object.entries(drills));
 
 export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);

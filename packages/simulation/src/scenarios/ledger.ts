@@ -91,6 +91,7 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
         ...ports,
         partitions,
         stateBudgets: new StateBudgets(Infinity),
+        expiry: { nowMs: () => ports.clock.wallMs(), pause: () => undefined },
         codecs: simulatedCodecs,
       };
       const ledger = new ShardHost(deps, { topic: TOPIC, newShard: () => new LedgerShard() });

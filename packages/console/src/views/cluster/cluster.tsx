@@ -37,6 +37,7 @@ export function Cluster(): VNode {
                   Broker {id} is degraded: {degradation}.
                 </Notice>
               ))}
+            {data.expiryPause && <ExpiryPause {...data.expiryPause} />}
             <Stats
               of={{
                 'Brokers up': `${data.brokers.filter(({ fenced }) => !fenced).length} of ${data.brokers.length}`,
@@ -89,6 +90,18 @@ function Health({
     <Badge tone="warning">Degraded, but available</Badge>
   ) : (
     <Badge tone="good">Healthy</Badge>
+  );
+}
+
+function ExpiryPause({ heldMs, untilMs }: NonNullable<Description['expiryPause']>): VNode {
+  return (
+    <Notice tone="warning">
+      Deletion by age is paused until{' '}
+      {untilMs === 0 ? 'a controller confirms the time' : time(untilMs)}, because the time has
+      jumped by more than a day after {time(heldMs)}. <strong>What to do:</strong> if the time is
+      wrong, correct the clocks. To end the pause, set backup.restore.pause.ms to 0, and unset it
+      again. A higher value extends it.
+    </Notice>
   );
 }
 

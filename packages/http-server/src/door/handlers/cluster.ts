@@ -18,6 +18,7 @@ export const clusterHandlers = ({
     ]);
     return {
       ...cluster,
+      expiryPause: overview.expiryPause(),
       brokers: cluster.brokers
         .map((broker) => ({ ...broker, ...resources.get(broker.id) }))
         .sort((a, b) => a.id - b.id),

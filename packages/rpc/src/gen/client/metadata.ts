@@ -816,6 +816,8 @@ export interface NodeDescription {
   readonly securityTransition: string;
   /** The disk of the data directory, at most a few seconds ago. */
   readonly disk: NodeDisk | undefined;
+  /** Set while this node deletes nothing by age, after a gap of more than a day. */
+  readonly expiryPause: ExpiryPause | undefined;
   /** The value of broker.rack. */
   readonly rack: string;
   /** Empty if clients do not overload the node. */
@@ -847,6 +849,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   aclMode: init.aclMode ?? '',
   securityTransition: init.securityTransition ?? '',
   disk: init.disk,
+  expiryPause: init.expiryPause,
   rack: init.rack ?? '',
   overloads: init.overloads ?? [],
 });
@@ -886,6 +889,8 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   if (message.securityTransition !== '') size += 2 + encoder.stringSize(message.securityTransition);
   if (message.disk !== undefined)
     size += 2 + encoder.close(encoder.open(), sizeNodeDisk(message.disk, encoder));
+  if (message.expiryPause !== undefined)
+    size += 2 + encoder.close(encoder.open(), sizeExpiryPause(message.expiryPause, encoder));
   if (message.rack !== '') size += 2 + encoder.stringSize(message.rack);
   for (const item of message.overloads)
     size += 2 + encoder.close(encoder.open(), sizeNodeOverload(item, encoder));
@@ -988,6 +993,11 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.nested();
     writeNodeDisk(message.disk, encoder);
   }
+  if (message.expiryPause !== undefined) {
+    encoder.varint(250);
+    encoder.nested();
+    writeExpiryPause(message.expiryPause, encoder);
+  }
   if (message.rack !== '') {
     encoder.varint(210);
     encoder.string(message.rack);
@@ -1023,6 +1033,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   let aclMode: string = '';
   let securityTransition: string = '';
   let disk: NodeDisk | undefined = undefined;
+  let expiryPause: ExpiryPause | undefined = undefined;
   let rack: string = '';
   const overloads: NodeOverload[] = [];
   while (decoder.at < end) {
@@ -1097,6 +1108,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 178:
         disk = readNodeDisk(decoder, decoder.end());
         break;
+      case 250:
+        expiryPause = readExpiryPause(decoder, decoder.end());
+        break;
       case 210:
         rack = decoder.string();
         break;
@@ -1132,6 +1146,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     aclMode,
     securityTransition,
     disk,
+    expiryPause,
     rack,
     overloads,
   };
@@ -1204,6 +1219,64 @@ function readNodeOverload(decoder: Decoder, end: number): NodeOverload {
   }
   decoder.close(end);
   return { resource, problem, advice };
+}
+
+/** Both times are in ms since 1970. */
+export interface ExpiryPause {
+  /** During the pause, ages are counted up to this time. */
+  readonly heldMs: number;
+  /** When the pause ends. 0: no controller has confirmed the gap. */
+  readonly untilMs: number;
+}
+
+/** Creates a ExpiryPause. Missing fields get proto3's default. */
+export const expiryPause = (init: Partial<ExpiryPause> = {}): ExpiryPause => ({
+  heldMs: init.heldMs ?? 0,
+  untilMs: init.untilMs ?? 0,
+});
+
+export const ExpiryPauseCodec: MessageCodec<ExpiryPause> = messageCodec(
+  sizeExpiryPause,
+  writeExpiryPause,
+  readExpiryPause,
+);
+
+function sizeExpiryPause(message: ExpiryPause, _encoder: Encoder): number {
+  let size = 0;
+  if (message.heldMs !== 0) size += 1 + int64Size(message.heldMs);
+  if (message.untilMs !== 0) size += 1 + int64Size(message.untilMs);
+  return size;
+}
+
+function writeExpiryPause(message: ExpiryPause, encoder: Encoder): void {
+  if (message.heldMs !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.heldMs);
+  }
+  if (message.untilMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.untilMs);
+  }
+}
+
+function readExpiryPause(decoder: Decoder, end: number): ExpiryPause {
+  let heldMs: number = 0;
+  let untilMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        heldMs = decoder.int64();
+        break;
+      case 16:
+        untilMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { heldMs, untilMs };
 }
 
 export interface NodeDisk {

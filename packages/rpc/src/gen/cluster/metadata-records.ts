@@ -198,6 +198,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'topicRewind'; readonly value: TopicRewind }
   | { readonly case: 'mirrorMoment'; readonly value: MirrorMoment }
   | { readonly case: 'brokerDegradation'; readonly value: BrokerDegradation }
+  | { readonly case: 'lastRun'; readonly value: LastRun }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -350,6 +351,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
     case 'brokerDegradation':
       size +=
         2 + encoder.close(encoder.open(), sizeBrokerDegradation(message.record.value, encoder));
+      break;
+    case 'lastRun':
+      size += 2 + encoder.close(encoder.open(), sizeLastRun(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -574,6 +578,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeBrokerDegradation(message.record.value, encoder);
       break;
+    case 'lastRun':
+      encoder.varint(394);
+      encoder.nested();
+      writeLastRun(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -733,6 +742,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
           case: 'brokerDegradation',
           value: readBrokerDegradation(decoder, decoder.end()),
         };
+        break;
+      case 394:
+        record = { case: 'lastRun', value: readLastRun(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -2030,6 +2042,90 @@ function readUndoDefault(decoder: Decoder, end: number): UndoDefault {
   }
   decoder.close(end);
   return { isOn };
+}
+
+/**
+ * When the cluster last ran, and the pause of deletion by age after a gap. All in ms since 1970;
+ * without a pause, all but ran_ms are 0. Needs metadata.version 21.
+ */
+export interface LastRun {
+  readonly ranMs: number;
+  /** During the pause, ages are counted up to this time. */
+  readonly heldMs: number;
+  /** When the pause began. */
+  readonly pausedMs: number;
+  /** When the latest gap ended. */
+  readonly resumedMs: number;
+}
+
+/** Creates a LastRun. Missing fields get proto3's default. */
+export const lastRun = (init: Partial<LastRun> = {}): LastRun => ({
+  ranMs: init.ranMs ?? 0,
+  heldMs: init.heldMs ?? 0,
+  pausedMs: init.pausedMs ?? 0,
+  resumedMs: init.resumedMs ?? 0,
+});
+
+export const LastRunCodec: MessageCodec<LastRun> = messageCodec(
+  sizeLastRun,
+  writeLastRun,
+  readLastRun,
+);
+
+function sizeLastRun(message: LastRun, _encoder: Encoder): number {
+  let size = 0;
+  if (message.ranMs !== 0) size += 1 + int64Size(message.ranMs);
+  if (message.heldMs !== 0) size += 1 + int64Size(message.heldMs);
+  if (message.pausedMs !== 0) size += 1 + int64Size(message.pausedMs);
+  if (message.resumedMs !== 0) size += 1 + int64Size(message.resumedMs);
+  return size;
+}
+
+function writeLastRun(message: LastRun, encoder: Encoder): void {
+  if (message.ranMs !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.ranMs);
+  }
+  if (message.heldMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.heldMs);
+  }
+  if (message.pausedMs !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.pausedMs);
+  }
+  if (message.resumedMs !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.resumedMs);
+  }
+}
+
+function readLastRun(decoder: Decoder, end: number): LastRun {
+  let ranMs: number = 0;
+  let heldMs: number = 0;
+  let pausedMs: number = 0;
+  let resumedMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        ranMs = decoder.int64();
+        break;
+      case 16:
+        heldMs = decoder.int64();
+        break;
+      case 24:
+        pausedMs = decoder.int64();
+        break;
+      case 32:
+        resumedMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { ranMs, heldMs, pausedMs, resumedMs };
 }
 
 export interface TopicRemoval {

@@ -1,0 +1,123 @@
+/**
+ * A node's `ExpiryClock`. It follows the metadata's record of when the cluster last ran, which the
+ * active controller renews from here. While the feature level allows no such record, each node
+ * keeps its own in memory, and so notices only the gaps during which its process lives.
+ */
+import { messageOf } from '@relevo/base/errors';
+import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
+import { isSettled } from '@relevo/base/ports';
+import type { Ports, TimerHandle } from '@relevo/base/ports';
+import { nextRun, pauseOf, recordsRuns } from '@relevo/controller/expiry-pause';
+import type { RunTime } from '@relevo/controller/expiry-pause';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { LastRun } from '@relevo/controller/parts/expiry';
+import type { Component } from '../component.ts';
+import type { NodeSettings } from '../config/node-settings.ts';
+import type { ControllerService } from '../controller/controller-service.ts';
+
+const REVIEW_EVERY_MS = 1000;
+/** How often the log repeats that deletion is paused. */
+const REMINDER_MS = 3_600_000;
+
+export interface ExpiryKeeperDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
+  readonly image: () => ClusterImage;
+  readonly settings: NodeSettings;
+  readonly controller: () => Pick<ControllerService, 'execute' | 'isActive'> | undefined;
+}
+
+export class ExpiryKeeper implements ExpiryClock, Component {
+  readonly name = 'expiry clock';
+  readonly #deps: ExpiryKeeperDeps;
+  readonly #pauses: boolean;
+  #unrecorded: LastRun | undefined;
+  #timer: TimerHandle | undefined;
+  #isRecording = false;
+  /** The pause that the log has last named, and when by the monotonic clock. */
+  #told: (ExpiryPause & { readonly atMs: number }) | undefined;
+
+  constructor(deps: ExpiryKeeperDeps, { pauses }: { readonly pauses: boolean }) {
+    this.#deps = deps;
+    this.#pauses = pauses;
+    deps.metrics.measure(
+      'relevo_expiry_paused',
+      '1 while deletion by age is paused, because more than a day has passed since the cluster last ran.',
+      () => [{ value: this.pause() === undefined ? 0 : 1 }],
+    );
+  }
+
+  nowMs(): number {
+    const { clock } = this.#deps;
+    const trustedMs = isSettled(clock) ? Infinity : (this.#last?.ranMs ?? 0);
+    return Math.min(clock.wallMs(), trustedMs, this.pause()?.heldMs ?? Infinity);
+  }
+
+  pause(): ExpiryPause | undefined {
+    const last = this.#last;
+    return last && pauseOf(last, this.#time());
+  }
+
+  readonly start = (): void => {
+    this.#timer = this.#deps.timers.after(REVIEW_EVERY_MS, this.start);
+    this.#review();
+    if (isSettled(this.#deps.clock)) this.#tell();
+  };
+
+  /** Reviews at once, so that a setting that is lowered only for a moment ends the pause. */
+  readonly imageChanged = (): void => this.#review();
+
+  readonly stop = (): void => this.#timer?.cancel();
+
+  get #last(): LastRun | undefined {
+    return this.#deps.image().lastRun ?? this.#unrecorded;
+  }
+
+  #time(): RunTime {
+    const { clock, settings } = this.#deps;
+    const pauseMs = this.#pauses ? settings.current['backup.restore.pause.ms'] : 0;
+    return { wallMs: Math.floor(clock.wallMs()), pauseMs };
+  }
+
+  #review(): void {
+    const { clock, logger, timers } = this.#deps;
+    if (!isSettled(clock)) return;
+    const [image, time, controller] = [this.#deps.image(), this.#time(), this.#deps.controller()];
+    if (image.lastRun === undefined) this.#unrecorded = nextRun(this.#unrecorded, time);
+    if (controller?.isActive() !== true || !recordsRuns(image) || this.#isRecording) return;
+    if (nextRun(image.lastRun, time) === image.lastRun) return;
+    this.#isRecording = true;
+    timers.soon(() => {
+      controller
+        .execute({ kind: 'noteRun', ...time, unrecorded: this.#unrecorded })
+        // Another controller has taken over, or the next review tries again.
+        .catch((error: unknown) =>
+          logger.debug('could not record that the cluster runs', { error: messageOf(error) }),
+        )
+        .finally(() => (this.#isRecording = false));
+    });
+  }
+
+  #tell(): void {
+    const { clock, logger } = this.#deps;
+    const [pause, told, atMs] = [this.pause(), this.#told, clock.monotonicMs()];
+    if (pause === undefined) {
+      if (told !== undefined) logger.info('deletion by age goes on');
+      this.#told = undefined;
+      return;
+    }
+    if (told?.untilMs === pause.untilMs && atMs - told.atMs < REMINDER_MS) return;
+    this.#told = { ...pause, atMs };
+    logger.warn(
+      'deletion by age is paused: more than a day has passed since the cluster last ran',
+      {
+        now: isoTime(clock.wallMs()),
+        agesCountUpTo: isoTime(pause.heldMs),
+        until: pause.untilMs === 0 ? 'a controller decides' : isoTime(pause.untilMs),
+        do:
+          'if the time is wrong, correct the clocks; to end the pause, run "relevo config set ' +
+          'backup.restore.pause.ms=0" and unset it again; a higher value extends the pause',
+      },
+    );
+  }
+}
+
+const isoTime = (wallMs: number): string => new Date(wallMs).toISOString();
