@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import type { Outcome, RunJob } from '@relevo/simulation/tools/job';
+import { changeSince, changedMutations } from './changed-mutations.ts';
 import { allMutations, withSeed } from './mutation-list.ts';
 import type { Mutation } from './mutation-list.ts';
 import { chosenMutations } from './options.ts';
@@ -10,10 +11,22 @@ import { inWorkers } from './workers.ts';
 
 /** Returns whether every mutation is caught. Writes each new seed at once, so it may be interrupted. */
 export async function runMutations(options: Options): Promise<boolean> {
-  const { job, isScenarioGiven, jobs, repin } = options;
-  const chosen = chosenMutations(allMutations(), options)
+  const { job, isScenarioGiven, jobs, repin, since, atMost } = options;
+  const matching = chosenMutations(allMutations(), options)
     .filter(({ name }) => job.mutation === undefined || name === job.mutation)
     .filter(({ caughtBy }) => !isScenarioGiven || caughtBy.scenario === job.scenario);
+  const due = since === undefined ? matching : changedMutations(matching, changeSince(since));
+  if (due.length === 0 && matching.length > 0) {
+    console.log(`no mutation is new, or edits a file that has changed since ${since}`);
+    return true;
+  }
+  const chosen = due.slice(0, atMost);
+  const left = due.slice(atMost).map(({ name }) => name);
+  if (left.length > 0) {
+    console.log(`NOTE: ${left.length} of ${due.length} mutations are left out: ${left.join(' ')}`);
+    const all = `npm run simulate -- --mutations${since === undefined ? '' : ` --since ${since}`}`;
+    console.log(`NOTE: this runs them too: ${all}`);
+  }
   const outcomes = new Map<string, Promise<Outcome>>();
   let caught = 0;
   await inWorkers(jobs, chosen.values(), async (mutation, run) => {

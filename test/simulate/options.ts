@@ -33,7 +33,9 @@ export const USAGE = `npm run simulate -- [options]
   --repin          does the same, and replaces the seeds that no longer catch their mutation;
                    --mutation, --scenario and --seeds limit the search
   --every N        with these two: only every Nth mutation
-  --part I/N       with these two: only part I of N, counted from 1`;
+  --part I/N       with these two: only part I of N, counted from 1
+  --since COMMIT   with these two: only the new mutations, and those of files that have changed
+  --at-most N      with these two: only the first N, and names the rest`;
 
 export interface Options {
   readonly job: Omit<Job, 'seed'>;
@@ -49,6 +51,8 @@ export interface Options {
   readonly verbose: boolean;
   readonly every: number;
   readonly part: { readonly index: number; readonly of: number };
+  readonly since: string | undefined;
+  readonly atMost: number;
   readonly mutations: boolean;
   readonly repin: boolean;
   readonly compare: string | undefined;
@@ -60,6 +64,7 @@ const TEXT = { type: 'string' } as const;
 const FLAG = { type: 'boolean', default: false } as const;
 const JOBS_MAX = 1024;
 const COUNT_MAX = 2 ** 32;
+const ONLY_FOR_MUTATIONS = ['part', 'since', 'at-most'] as const;
 const NOT_WITH_ALL = [
   'scenario',
   'profile',
@@ -96,6 +101,8 @@ export function readOptions(args: string[]): Options {
       repin: FLAG,
       every: TEXT,
       part: TEXT,
+      since: TEXT,
+      'at-most': TEXT,
       all: FLAG,
     },
   });
@@ -103,8 +110,9 @@ export function readOptions(args: string[]): Options {
   const mutations = values.mutations || values.kept;
   const other = NOT_WITH_ALL.find((name) => (values[name] ?? false) !== false);
   if (all && other !== undefined) throw new Error(`--all cannot be combined with --${other}`);
-  if (values.part !== undefined && !mutations && !repin)
-    throw new Error('--part needs --mutations or --repin');
+  const choice = ONLY_FOR_MUTATIONS.find((name) => values[name] !== undefined);
+  if (choice !== undefined && !mutations && !repin)
+    throw new Error(`--${choice} needs --mutations or --repin`);
   const scenario = scenarioOf(values.scenario, profile);
   if (!isScenario(scenario)) throw unknown('scenario', scenario, Object.keys(SCENARIOS));
   if (mutation !== undefined) {
@@ -141,6 +149,8 @@ export function readOptions(args: string[]): Options {
     jobs: count('jobs', values.jobs ?? availableParallelism(), JOBS_MAX),
     every: count('every', values.every ?? 1),
     part: partOf(values.part ?? '1/1'),
+    since: values.since,
+    atMost: count('at-most', values['at-most'] ?? COUNT_MAX),
     bail: values.bail || shrink,
     planFile: values.plan,
   };

@@ -6,6 +6,7 @@ import { TRANSITIONS } from '@relevo/simulation/tools/coverage';
 import { transform } from 'esbuild';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
+import { changedMutations } from './changed-mutations.ts';
 import { allMutations, mutatedSources, withSeed } from './mutation-list.ts';
 import { chosenMutations, readOptions, seedsOf } from './options.ts';
 import { VARIANTS, nameOf, nextShare } from './variants.ts';
@@ -118,6 +119,16 @@ describe('the options', () => {
     expect([1, 2, 3].map(part)).toEqual([[1, 4, 1], [2, 2], [3]]);
   });
 
+  test('take the new mutations first, and then those of changed files, each file in turn', () => {
+    const files = { a1: 'a', a2: 'a', same: 'c', b1: 'b', added: 'c' };
+    const rows = Object.entries(files).map(([name, file]) => ({ name, edits: [{ file }] }));
+    const chosen = changedMutations(rows, {
+      paths: new Set(['packages/a', 'packages/b']),
+      earlierNames: new Set(['a1', 'a2', 'same', 'b1']),
+    });
+    expect(chosen.map(({ name }) => name)).toEqual(['added', 'a1', 'b1', 'a2']);
+  });
+
   test('choose the scenario of a profile, and count seeds from the first', () => {
     const options = readOptions('--profile hung-disk --from 7 --seeds 2'.split(' '));
     expect([options.job.scenario, ...seedsOf(options)]).toEqual(['drills', 7, 8]);
@@ -131,6 +142,8 @@ describe('the options', () => {
     ['--mutation toString', 'unknown --mutation'],
     ['--all --profile zones', 'cannot be combined with --profile'],
     ['--part 1/2', 'needs --mutations'],
+    ['--since main', 'needs --mutations'],
+    ['--mutations --at-most 0', 'must be a whole number'],
     ['--mutations --part 0/2', 'must be I/N'],
     ['--mutations --part 3/2', 'must be I/N'],
     ['--profile calm', 'unknown --profile'],
