@@ -10,6 +10,8 @@ export interface Run {
   /** The fingerprint of its sources. */
   readonly source: string;
   readonly hasPassed: boolean;
+  /** Set if it has failed. A job that has left something out has neither passed nor failed. */
+  readonly failure?: { readonly commit: string; readonly seed: string };
   readonly endedAt: string;
   readonly seconds: number;
 }
@@ -29,10 +31,15 @@ export class History {
 
   /** The latest run of a job: on this source, or on any. */
   latest(job: string, source?: string): Run | undefined {
+    return this.runs().findLast(
+      (run) => run.job === job && (source === undefined || run.source === source),
+    );
+  }
+
+  /** The oldest first. */
+  runs(): Run[] {
     const lines = existsSync(this.#file) ? readFileSync(this.#file, 'utf8').split('\n') : [];
-    return lines
-      .map(parsed)
-      .findLast((run) => run?.job === job && (source === undefined || run.source === source));
+    return lines.flatMap((line) => parsed(line) ?? []);
   }
 }
 

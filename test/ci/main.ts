@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { ROOT, TEST_CACHE } from '../lib/paths.ts';
+import { PREVIOUS_COMMIT } from '../upgrade/earlier-version.ts';
 import { History } from './history.ts';
 import { JOBS } from './jobs.ts';
 import { provide } from './needs.ts';
@@ -30,7 +31,7 @@ process.exitCode = await runCi(process.argv.slice(2), {
   table: JOBS,
   root: ROOT,
   logs,
-  env: { ...Object.fromEntries(inherited), FRESH_SEED },
+  env: { ...Object.fromEntries(inherited), FRESH_SEED, SINCE: PREVIOUS_COMMIT },
   signal: interrupted.signal,
   provide,
   sources: new Sources(ROOT, listTestFiles(ROOT)),

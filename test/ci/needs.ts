@@ -25,6 +25,7 @@ const NODE_PACKAGES = readFileSync(join(ROOT, 'test/kubernetes/cluster/debian-pa
 const PROVIDERS: Readonly<Record<string, Provider>> = {
   java: check('Java 17 and Maven', 'command -v javac && command -v mvn'),
   python: check('Python 3', 'command -v python3'),
+  cc: check('a C compiler', 'command -v cc'),
   go: check('Go', 'command -v go'),
   micromamba: check('micromamba', 'command -v micromamba'),
   apt: check("Debian's apt-get", 'command -v apt-get'),

@@ -14,6 +14,8 @@ export interface Counts {
   readonly skipped: number;
   /** Skipped tests without a reason above, and the lines in which a program says that it has left something out. */
   readonly leftOut: readonly string[];
+  /** The lines of its log that start with `NOTE:`. They are shown although it has passed. */
+  readonly notes: readonly string[];
 }
 
 interface VitestReport {
@@ -28,7 +30,8 @@ export function countsOf(
   hasSucceeded: boolean,
   { log, report }: { log: string; report: string | undefined },
 ): Counts {
-  const announced = readFileSync(log, 'utf8').match(/^.*\bSKIPPED\b.*/gm) ?? [];
+  const output = readFileSync(log, 'utf8');
+  const announced = output.match(/^.*\bSKIPPED\b.*/gm) ?? [];
   const tests =
     report === undefined
       ? [{ status: hasSucceeded ? 'passed' : 'failed', fullName: '', file: '' }]
@@ -45,6 +48,7 @@ export function countsOf(
     failed: hasSucceeded && tests.length > 0 ? failed : Math.max(failed, 1),
     skipped: skipped.length,
     leftOut: [...announced, ...unexpected],
+    notes: output.match(/^NOTE: .*/gm) ?? [],
   };
 }
 

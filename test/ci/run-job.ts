@@ -37,7 +37,8 @@ export interface Result extends Counts {
 /** Never rejects. */
 export async function runJob(job: Job, workplace: Workplace): Promise<Result> {
   const log = join(workplace.logs, `${job.name}.log`);
-  const nothing = { passed: 0, failed: 0, skipped: 0, leftOut: [], log, seconds: 0, cpuSeconds: 0 };
+  const counts: Counts = { passed: 0, failed: 0, skipped: 0, leftOut: [], notes: [] };
+  const nothing = { ...counts, log, seconds: 0, cpuSeconds: 0 };
   const startedMs = performance.now();
   const hung = new AbortController();
   const timer = setTimeout(() => hung.abort(), 1000 * limitSeconds(job));

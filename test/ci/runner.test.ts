@@ -14,6 +14,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { DEADLINE_MS, until } from '../lib/wait.ts';
+import { CAUSES_FILE } from './causes.ts';
 import { History } from './history.ts';
 import type { Job } from './job.ts';
 import { runCi } from './runner.ts';
@@ -55,13 +56,14 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(home, { recursive: true }));
 
-/** It notes its start, and covers the folder of its name. */
+/** It notes its start, and covers and is about the folder of its name. */
 const job = (name: string, then = 'true', more: Partial<Job> = {}): Job => ({
   name,
   command: `echo ${name} >>../started; ${then}`,
   seconds: 0,
   cores: 1,
   covers: [name],
+  about: [`${name}/`],
   ...more,
 });
 const BOTH = [job('a'), job('b')];
@@ -108,23 +110,137 @@ test('full remembers what has passed, but the gate and named jobs always run', a
 });
 
 test.each([
-  ['a changed file', () => write('b/main.ts', 'changed'), 'b'],
-  ['a new file', () => write('b/new ü.txt', ''), 'b'],
-  ['a deleted file', () => git('rm', '-q', 'b/main.ts'), 'b'],
-  ['a moved file', () => git('mv', 'b/main.ts', 'a/other.ts'), 'a b'],
-  ['an imported file', () => write('lib/used.ts', 'changed'), 'a'],
-  ['an import with a space and an accent', () => write('lib/año 1.ts', 'changed'), 'a'],
-  ['the target of a link', () => write('lib/linked.txt', 'changed'), 'a'],
-  ['an imported package', () => write('packages/base/src/new.ts', ''), 'a'],
-  ['a file that nobody imports', () => write('lib/unused.ts', 'changed'), ''],
-  ['an ignored file', () => write('a/dist/main.js', ''), ''],
-  ['a README', () => write('a/README.md', ''), ''],
-])('%s makes the right jobs due', async (_, change, due) => {
+  ['a changed file', () => write('b/main.ts', 'changed'), 'b', 'b'],
+  ['a new file', () => write('b/new ü.txt', ''), 'b', 'b'],
+  ['a deleted file', () => git('rm', '-q', 'b/main.ts'), 'b', 'b'],
+  ['a moved file', () => git('mv', 'b/main.ts', 'a/other.ts'), 'a b', 'a b'],
+  ['an imported file', () => write('lib/used.ts', 'changed'), 'a', ''],
+  ['an import with a space and an accent', () => write('lib/año 1.ts', 'changed'), 'a', ''],
+  ['the target of a link', () => write('lib/linked.txt', 'changed'), 'a', ''],
+  ['an imported package', () => write('packages/base/src/new.ts', ''), 'a', ''],
+  ['a file that nobody imports', () => write('lib/unused.ts', 'changed'), '', ''],
+  ['an ignored file', () => write('a/dist/main.js', ''), '', ''],
+  ['a README', () => write('a/README.md', ''), '', ''],
+])('%s makes the right jobs due for full, and for --since', async (_, change, due, selected) => {
   await run('full');
   change();
   const fresh = { history: new History(join(home, 'other.jsonl')) };
-  expect((await run('full --since HEAD', BOTH, fresh)).started).toBe(due);
+  expect((await run('--since HEAD', BOTH, fresh)).started).toBe(selected);
   expect((await run('full')).started).toBe(due);
+});
+
+test('a job is about its own test files, and about no others in its folders', async () => {
+  const tests = { projects: ['long'], prefixes: ['b/one'] };
+  const table = [job('a', 'true', { tests }), job('b')];
+  write('b/one.test.ts', '');
+  const sources = new Sources(root, [{ path: 'b/one.test.ts', project: 'long' }]);
+  expect((await run('--since HEAD', table, { sources })).started).toBe('a');
+});
+
+const WITH_HOUR = [
+  job('gate', 'true', { inGate: true, inHour: true }),
+  job('short', 'true', { inHour: true, seconds: 30, guardsData: true }),
+  job('long', 'true', { inHour: true, seconds: 90 }),
+  job('a', 'true', { seconds: 60, guardsData: true }),
+  job('b', 'true', { seconds: 120, cores: 'all' }),
+];
+
+test('the hour always runs the gate and then its other jobs, and says how long both took', async () => {
+  await run('full', WITH_HOUR);
+  const hour = await run('hour', WITH_HOUR, { startedAtMs: Date.now() - 120_000 });
+  expect(hour).toMatchObject({ code: 0, started: 'gate long short' });
+  expect(hour.output).toMatch(/on \w{9}, the gate took 2\.\d min, and the hour took 2\.\d min/);
+});
+
+test('no other job of the hour runs beside the gate', async () => {
+  const table = [
+    job('a', 'sleep 0.2; touch ../gate-ended', { inGate: true, inHour: true }),
+    job('b', 'test -e ../gate-ended', { inHour: true }),
+  ];
+  expect((await run('hour', table, { cores: 2 })).code).toBe(0);
+});
+
+test('the hour proves nothing if a job leaves something out, or if files change', async () => {
+  const row = (then: string): Job[] => [job('a', then, { inGate: true, inHour: true })];
+  expect((await run('hour', row('echo SKIPPED: needs kcat'))).code).toBe(1);
+  expect((await run('hour', row('echo new >a/main.ts'))).code).toBe(3);
+});
+
+test('--since gives the hour its commit, and a job that passes may leave a note', async () => {
+  const table = [job('a', 'echo "NOTE: since $SINCE"', { inHour: true })];
+  const env = { ...process.env, SINCE: 'the-release' };
+  expect((await run('hour', table, { env })).output).toContain('| NOTE: since the-release');
+  expect((await run('hour --since HEAD', table, { env })).output).toContain('| NOTE: since HEAD');
+});
+
+test('--since lists and runs what is selected beyond the hour, and goes on where it was', async () => {
+  for (const folder of ['long', 'a', 'b']) write(`${folder}/main.ts`, 'changed');
+  const listed = await run('--since HEAD --list', WITH_HOUR);
+  expect(listed).toMatchObject({ started: '', last: '2 jobs, 2.5 minutes by the table' });
+  expect(listed.output).toMatch(/^b +120 s +2\.0 min +never ran; for b\/main\.ts$/m);
+  expect(await run('--since HEAD --minutes 1.9', WITH_HOUR)).toMatchObject({
+    code: 3,
+    started: 'a',
+  });
+  expect(await run('--since HEAD', WITH_HOUR)).toMatchObject({ code: 0, started: 'b' });
+  expect((await run('full --since HEAD', WITH_HOUR)).started).toBe('gate short long');
+});
+
+test('the jobs that guard data are a set, and full does not repeat them', async () => {
+  expect((await run('data', WITH_HOUR)).started).toBe('short a');
+  expect((await run('full', WITH_HOUR)).started).toBe('gate long b');
+});
+
+test('full takes first the jobs that have gone longest without a run, on whatever source', async () => {
+  const table = [job('a'), job('b'), job('c')];
+  await run('b a', table);
+  for (const folder of ['a', 'b']) write(`${folder}/main.ts`, 'changed');
+  expect((await run('full --minutes 5', table)).started).toBe('c b a');
+});
+
+test('the names of merged jobs run the merged job once', async () => {
+  const table = [job('a', 'true', { formerNames: ['a-1', 'a-2'] }), job('b')];
+  expect(await run('a-2 b a-1', table)).toMatchObject({ code: 0, started: 'a b' });
+});
+
+test('each run reminds of a failure until its cause is recorded', async () => {
+  const table = [job('a', 'false'), job('b'), job('c', 'echo SKIPPED: needs kcat')];
+  await run('a c', table, { env: { ...process.env, FRESH_SEED: '77' } });
+  expect((await run('b', table)).output).toContain('failures without a cause: a\n');
+  expect((await run('cause a machine the disk was full', table)).code).toBe(0);
+  expect((await run('b', table)).output).not.toContain('without a cause');
+  expect(readFileSync(join(root, CAUSES_FILE), 'utf8')).toMatch(
+    /\n\S+Z\ta\tmachine\t\w{9}\t77\tthe disk was full\n$/,
+  );
+});
+
+test('failures are counted by job and cause, also those of other machines', async () => {
+  const table = [job('a', 'false'), job('b', 'false')];
+  write(CAUSES_FILE, '2001-01-01T00:00:00Z\tb\ttest\t-\t-\tlong ago\n');
+  await run('a b', table);
+  await run('b', table);
+  await run('cause b product a record was lost', table);
+  await run('cause a test stale', table);
+  await run('cause a machine seen elsewhere', table);
+  const counts = async (args: string, more = {}): Promise<string[]> =>
+    (await run(args, table, more)).output.split('\n').slice(2);
+  expect(await counts('failures')).toEqual([
+    '| b | 1 | 1 | 0 | 1 |',
+    '| a | 0 | 1 | 1 | 0 |',
+    '| all | 1 | 2 | 1 | 1 |',
+  ]);
+  const elsewhere = { history: new History(join(home, 'other.jsonl')) };
+  expect((await counts('failures --since HEAD', elsewhere)).at(-1)).toBe('| all | 1 | 1 | 1 | 0 |');
+});
+
+test('a recorded cause makes no job due, and a malformed one is refused', async () => {
+  const table = [job('a', 'true', { covers: ['.'] })];
+  await run('full', table);
+  await run('cause a test stale', table);
+  expect(await run('full', table)).toMatchObject({ code: 0, started: '' });
+  appendFileSync(join(root, CAUSES_FILE), 'a was flaky\n');
+  const refused = await run('failures', table);
+  expect([refused.code, refused.output]).toEqual([2, expect.stringContaining('a was flaky')]);
 });
 
 test('a folder may become a file before git is told', async () => {
@@ -274,6 +390,12 @@ test.each([
   'full --minutes 5m',
   'full --since nope',
   '--fast',
+  'hour --since nope',
+  'failures --since nope',
+  'cause a',
+  'cause a test',
+  'cause a luck it happens',
+  'cause nope test stale',
 ])('.ci/run %s runs nothing', async (args) => {
   expect(await run(args)).toMatchObject({ code: 2, started: '' });
 });

@@ -1,4 +1,5 @@
 /** Runs jobs side by side. Whenever one ends, the first jobs that fit the free cores and the time left start. */
+import { coresOf } from './job.ts';
 import type { Job } from './job.ts';
 
 /** A job's cores are an average, and its idle moments would be wasted without a little more. */
@@ -35,6 +36,10 @@ export async function schedule(
     await Promise.race(running.values());
   } while (waiting.size + running.size > 0);
 }
+
+/** The order for a fixed set of jobs. Light and short ones come last, because they fit into any gap. */
+export const heaviestFirst = (jobs: readonly Job[]): Job[] =>
+  jobs.toSorted((a, b) => coresOf(b) - coresOf(a) || b.seconds - a.seconds);
 
 function fits(job: Job, running: readonly Job[], cores: number): boolean {
   if (job.occupies !== undefined && running.some(({ occupies }) => occupies === job.occupies))

@@ -9,6 +9,7 @@ import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, lstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { dirname, join, posix, relative } from 'node:path';
+import { CAUSES_FILE } from './causes.ts';
 import { runsFile } from './job.ts';
 import type { Job, TestFile } from './job.ts';
 
@@ -73,13 +74,25 @@ export class Sources {
     ];
   }
 
-  /** Those of the files, and of the `deleted` ones, that the job covers. */
-  coveredBy(job: Job, deleted: readonly string[] = []): Set<string> {
-    const files = [...this.files(), ...deleted];
+  /** Those of the paths that the job is about: its own test files, and what its row names. */
+  aboutWhich(job: Job, paths: readonly string[]): string[] {
+    const ownTests = new Set(this.#testsOf(job));
+    const isNamed = (path: string, prefix: string): boolean =>
+      path.endsWith('/README.md') || this.#testPaths.has(path)
+        ? path === prefix
+        : path.startsWith(prefix);
+    return paths.filter(
+      (path) => ownTests.has(path) || job.about?.some((prefix) => isNamed(path, prefix)),
+    );
+  }
+
+  /** The files that the job covers. */
+  coveredBy(job: Job): Set<string> {
+    // To record why one job has failed must not make the others due.
+    const files = this.files().filter((path) => path !== CAUSES_FILE);
     if (job.covers.includes('.')) return new Set(files);
     const filesAt = this.#byPathAndFolder(files);
-    const ownTests = this.#testFiles.filter((file) => runsFile(job, file)).map(({ path }) => path);
-    const covered = new Set(ownTests);
+    const covered = new Set(this.#testsOf(job));
     const add = (name: string): void => filesAt.get(name)?.forEach((path) => covered.add(path));
     job.covers.forEach(add);
     // The loop also visits what it adds.
@@ -106,6 +119,22 @@ export class Sources {
     // Not the ctime: npx sets the mode of the command's file at each call.
     const contents = [...this.coveredBy(job)].map((path) => this.#content(path));
     return contents.map((content) => `${content?.mtimeMs} ${content?.hash}`).join();
+  }
+
+  /** The checked-out commit, with `-dirty` after it if files differ from it. */
+  commit(): string {
+    const isDirty = this.changedSince('HEAD').some((path) => path !== CAUSES_FILE);
+    const [hash] = this.#git('log', '-1', '--format=%h', '--abbrev=9');
+    return `${hash}${isDirty ? '-dirty' : ''}`;
+  }
+
+  /** When the commit was made, in ms since 1970. */
+  timeOf(commit: string): number {
+    return 1000 * Number(this.#git('log', '-1', '--format=%ct', `${commit}^{commit}`, '--')[0]);
+  }
+
+  #testsOf(job: Job): string[] {
+    return this.#testFiles.filter((file) => runsFile(job, file)).map(({ path }) => path);
   }
 
   #byPathAndFolder(files: readonly string[]): Map<string, string[]> {

@@ -4,10 +4,11 @@ import { join } from 'node:path';
 import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
 import { expect, test } from 'vitest';
 import { BENCHMARKS } from '../bench/benchmarks.ts';
-import { runsFile } from '../ci/job.ts';
+import { minutesOf, runsFile } from '../ci/job.ts';
 import type { Job } from '../ci/job.ts';
 import { JOBS } from '../ci/jobs.ts';
 import { NEEDS } from '../ci/needs.ts';
+import { readCommand } from '../ci/options.ts';
 import { seededTests } from '../ci/seeded-tests.ts';
 import { Sources, listTestFiles } from '../ci/sources.ts';
 import { CLIENTS_OF, MODES, SUBJECTS } from '../faults/chaos/modes.ts';
@@ -19,6 +20,7 @@ import { chosenMutations, readOptions } from '../simulate/options.ts';
 import { VARIANTS, nameOf } from '../simulate/variants.ts';
 
 const JOB_SECONDS_MAX = 300;
+const TABLE_COLUMNS_MAX = 120;
 /** `test/cluster/testing/testing.test.ts` runs it with node:test. */
 const OF_ANOTHER_RUNNER = 'packages/testing/examples/node.test.ts';
 /** The runner itself, and the tools that record data directories, Kafka's answers and screenshots. */
@@ -69,8 +71,10 @@ function checksOf(job: Job): string[] {
       const program = suite === undefined ? scripts[script].split(' ') : suites[suite];
       if (script === 'chaos') return [...program, ...chaosChecks(args)];
       if (script === 'bench') return [...program, `benchmark ${args[0]}`];
-      if (suite === 'kubernetes')
-        return [...program, ...listAfter('--only', args).map((name) => `on Kubernetes: ${name}`)];
+      if (suite === 'kubernetes') {
+        const scenarios = args.includes('--only') ? listAfter('--only', args) : SCENARIO_NAMES;
+        return [...program, ...scenarios.map((name) => `on Kubernetes: ${name}`)];
+      }
       if (suite !== 'container-chaos') return program;
       return [...program, ...listAfter('--only', args).map((name) => `container fault ${name}`)];
     }),
@@ -79,6 +83,7 @@ function checksOf(job: Job): string[] {
 
 function simulated(args: string[]): string[] {
   const options = readOptions(args);
+  if (options.since !== undefined) return [];
   if (options.mutations)
     return chosenMutations(mutations, options).map(({ name }) => `mutation ${name}`);
   if (!options.all) return [];
@@ -118,16 +123,18 @@ test.each([
   ['chaos-transactions-java', 'chaos transactions with java'],
   ['chaos-mongodb-cassandra', 'connector cassandra-out'],
   ['containers-network', 'container fault slow-leader'],
-  ['kubernetes-faults', 'on Kubernetes: dead-node'],
+  ['kubernetes', 'on Kubernetes: dead-node'],
   ['injuries', 'test/faults/injuries/main.ts'],
 ])('the rule fails without the job %s', (name, check) => {
   expect(inNoJob(JOBS.filter((job) => job.name !== name))).toContain(check);
 });
 
 test('the rows name only what exists', () => {
-  expect(new Set(JOBS.map(({ name }) => name)).size).toBe(JOBS.length);
-  const wrong = JOBS.flatMap(({ name, covers, needs = [], tests }) =>
+  const names = JOBS.flatMap(({ name, formerNames = [] }) => [name, ...formerNames]);
+  expect(new Set(names).size).toBe(names.length);
+  const wrong = JOBS.flatMap(({ name, covers, about = [], needs = [], tests }) =>
     [
+      ...about.filter((prefix) => !files.some((path) => path.startsWith(prefix))),
       ...covers.filter((path) => !existsSync(join(ROOT, path))),
       ...needs.filter((need) => !NEEDS.includes(need)),
       ...(tests?.prefixes ?? []).filter(
@@ -140,6 +147,68 @@ test('the rows name only what exists', () => {
   );
   expect(wrong).toEqual([]);
 });
+
+test('the names of released jobs keep working', () => {
+  for (const name of read('test/rules/job-names.txt').trim().split('\n'))
+    expect(readCommand([name], JOBS)).toMatchObject({ mode: 'named', jobs: [expect.anything()] });
+});
+
+test('the table has no long lines, and is formatted like all other code', () => {
+  const lines = files
+    .filter((path) => path.startsWith('test/ci/jobs'))
+    .flatMap((path) => read(path).split('\n'));
+  const isHard = (line: string): boolean =>
+    line.length > TABLE_COLUMNS_MAX || line.includes('prettier-ignore');
+  expect(lines.filter(isHard)).toEqual([]);
+});
+
+test('by the figures of the table, the gate takes 15 minutes and the hour 60', () => {
+  expect(minutesOf(JOBS.filter(({ inGate }) => inGate))).toBeLessThanOrEqual(17.3);
+  expect(minutesOf(JOBS.filter(({ inHour }) => inHour))).toBeLessThanOrEqual(62);
+});
+
+const BEYOND_THE_HOUR = JOBS.filter(({ inHour }) => !inHour);
+const selectedBy = (paths: string[]): Job[] =>
+  BEYOND_THE_HOUR.filter((job) => sources.aboutWhich(job, paths).length > 0);
+const filesIn = (folder: string): string[] => files.filter((path) => path.startsWith(`${folder}/`));
+
+test('each job beyond the hour names the paths that it is about', () => {
+  expect(BEYOND_THE_HOUR.filter(({ about }) => !about?.length).map(({ name }) => name)).toEqual([]);
+});
+
+test.each([
+  ['packages/connect/src/connectors/cassandra', 15, 'long-cassandra chaos-mongodb-cassandra'],
+  ['packages/connect/src/connectors/files', 15, 'long-files chaos-files-http'],
+  ['packages/connect/src/connectors/http', 15, 'chaos-files-http'],
+  ['packages/connect/src/connectors/mongodb', 15, 'long-mongodb chaos-mongodb-cassandra'],
+  ['packages/connect/src/connectors/objects', 15, 'long-files chaos-s3-hdfs'],
+  ['packages/connect/src/connectors/postgres', 15, 'long-postgres chaos-postgres'],
+  ['deploy/kubernetes/relevo', 30, 'kubernetes long-kafka-chart'],
+  ['packages/log', 60, 'long-stored-data long-survival'],
+])('--since selects for all of %s at most %i minutes, with %s', (folder, minutesMax, some) => {
+  const selected = selectedBy(filesIn(folder));
+  expect(selected.map(({ name }) => name)).toEqual(expect.arrayContaining(some.split(' ')));
+  expect(minutesOf(selected)).toBeLessThanOrEqual(minutesMax);
+});
+
+test.each(['log', 'replicas', 'raft', 'controller'])(
+  'each source file of %s selects the jobs that guard data',
+  (name) => {
+    const guards = {
+      'stored formats': 'long-stored-data',
+      survival: 'long-survival',
+      'the archive': 'chaos-archive',
+      mirrors: 'chaos-mirror',
+      scaling: 'chaos-scale',
+      'network faults': 'containers-network',
+    };
+    const code = filesIn(`packages/${name}/src`).filter((path) => path.endsWith('.ts'));
+    for (const guard of Object.values(guards)) {
+      const [job] = JOBS.filter((each) => each.name === guard && each.guardsData);
+      expect(sources.aboutWhich(job, code), guard).toEqual(code);
+    }
+  },
+);
 
 test('a job of over five minutes says why', () => {
   const long = JOBS.filter(({ seconds, whyLong }) => seconds > JOB_SECONDS_MAX && !whyLong);

@@ -1,0 +1,47 @@
+/** Beyond the hour: each benchmark runs just long enough to show that it works, so a job is about its programs. */
+import type { Job } from '../job.ts';
+import { BROKERS, job } from './rows.ts';
+
+const SHARED = 'test/bench/{main,benchmarks,comparison,programs,systems,kafka}.ts';
+
+function benchmarks(
+  name: string,
+  cost: readonly [number, Job['cores']],
+  names: readonly string[],
+  { about = [], needs = [] }: Partial<Job>,
+): Job {
+  const command = names.map((each) => `npm run bench -- ${each} --quick`).join(' && ');
+  return job(`bench-${name}`, cost, command, {
+    about: [SHARED, `test/bench/{${names.join()}}`, ...about],
+    needs,
+    covers: [...BROKERS, 'test/bench'],
+  });
+}
+
+export const BENCHMARKS: readonly Job[] = [
+  benchmarks(
+    'log',
+    [185, 0.9],
+    ['throughput', 'scale', 'compaction', 'recovery', 'sdk', 'archive', 'testing', 'chart'],
+    { about: ['test/bench/{baseline,disk,slow-store,small-records}'], needs: ['java'] },
+  ),
+  benchmarks(
+    'features',
+    [180, 0.9],
+    ['groups', 'delays', 'record-ids', 'schemas', 'http', 'mqtt', 'queue-peers', 'connectors'],
+    { about: ['test/bench/queues/'], needs: ['java', 'micromamba', 'postgresql'] },
+  ),
+  benchmarks('streams', [75, 0.8], ['streams', 'streams-state', 'streams-merge'], {
+    needs: ['java'],
+  }),
+  benchmarks('failover', [60, 1.5], ['failover'], {}),
+  benchmarks('wide', [35, 0.8], ['wide'], { needs: ['python'] }),
+  benchmarks('overload', [220, 'all'], ['overload'], {
+    about: ['packages/services/src/core/{overloads,produce-window}'],
+    needs: ['python'],
+  }),
+  benchmarks('kafka', [90, 1], ['peers', 'mirror'], {
+    about: ['test/bench/{java/,committers,other-commit}'],
+    needs: ['java', 'python'],
+  }),
+];

@@ -1,0 +1,29 @@
+/** The gate: what must pass before a merge. Its seeds are fixed. */
+import type { Job } from '../job.ts';
+import { ALL, BROKERS, ENGINE_AND_PORTS, RECORDINGS, WITH_CONSOLE } from './rows.ts';
+import { job, simulate, tests } from './rows.ts';
+
+export const GATE: readonly Job[] = [
+  job('types-and-lint', [150, 'spare'], 'npm run check -- types lint dead generated', {
+    covers: ALL,
+  }),
+  job('format', [10, 'spare'], 'npm run check -- format', { covers: ALL }),
+  // These two wait much of the time, so they come first, while the spare jobs can use the idle cores.
+  tests('stored-data', [130, 0.6], 'operations test/cluster/upgrades/', {
+    covers: [...BROKERS, ...RECORDINGS],
+    guardsData: true,
+  }),
+  job('smoke', [30, 1], 'bash .ci/smoke', {
+    covers: [...WITH_CONSOLE, '.ci'],
+    occupies: ENGINE_AND_PORTS,
+  }),
+  tests('test', [145, 2], 'unit,features', { command: 'npm test --', covers: WITH_CONSOLE }),
+  tests('integration', [295, 2], 'integration', { covers: ALL }),
+  tests('simulations', [200, 2], 'simulations', { covers: RECORDINGS }),
+  tests('kafka-clients', [190, 2], 'interop test/interop/{java.,confluent,kafkajs,differential/}', {
+    needs: ['java', 'python'],
+  }),
+  simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),
+  simulate('swarm', [60, 'spare'], '--scenario swarm --seeds 10'),
+  simulate('some-mutations', [40, 'spare'], '--mutations --every 20'),
+];
