@@ -1,7 +1,6 @@
 /** Beyond the hour: the SDK, queues, streams and schemas as programs use them. */
 import type { Job } from '../job.ts';
-import { ALL, BROKERS, TARBALLS, WITH_EXAMPLES } from './rows.ts';
-import { chaos, tests } from './rows.ts';
+import { ALL, BROKERS, TARBALLS, WITH_EXAMPLES, chaos, tests } from './rows.ts';
 
 const QUEUE_SERVERS = [
   'packages/queues/src/{services,shares}/',

@@ -3,8 +3,7 @@
  * controller, so `about` has only their further paths.
  */
 import type { Job } from '../job.ts';
-import { BROKERS, RECORDINGS } from './rows.ts';
-import { chaos, containers, disks, tests } from './rows.ts';
+import { BROKERS, RECORDINGS, chaos, containers, disks, tests } from './rows.ts';
 
 const guardsData = true;
 

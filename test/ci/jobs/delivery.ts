@@ -1,7 +1,15 @@
 /** Beyond the hour: the npm packages, the image, compose and the chart. */
 import type { Job } from '../job.ts';
-import { ALL, ENGINE_AND_PORTS, IMAGE, IN_CONTAINERS, TARBALLS } from './rows.ts';
-import { containers, suite, tests } from './rows.ts';
+import {
+  ALL,
+  ENGINE_AND_PORTS,
+  IMAGE,
+  IN_CONTAINERS,
+  TARBALLS,
+  containers,
+  suite,
+  tests,
+} from './rows.ts';
 
 const PACKING = ['scripts/{pack,bundle.,bundle-options,bundle-outside}', 'package.json'];
 const THE_IMAGE = ['deploy/Dockerfile', '.dockerignore', 'scripts/{image,copy-packages}'];

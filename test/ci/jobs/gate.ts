@@ -1,7 +1,15 @@
 /** The gate: what must pass before a merge. Its seeds are fixed. */
 import type { Job } from '../job.ts';
-import { ALL, BROKERS, ENGINE_AND_PORTS, RECORDINGS, WITH_CONSOLE } from './rows.ts';
-import { job, simulate, tests } from './rows.ts';
+import {
+  ALL,
+  BROKERS,
+  ENGINE_AND_PORTS,
+  RECORDINGS,
+  WITH_CONSOLE,
+  job,
+  simulate,
+  tests,
+} from './rows.ts';
 
 export const GATE: readonly Job[] = [
   job('types-and-lint', [150, 'spare'], 'npm run check -- types lint dead generated', {

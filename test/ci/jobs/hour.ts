@@ -4,8 +4,20 @@
  */
 import type { Job } from '../job.ts';
 import { seededTests } from '../seeded-tests.ts';
-import { ALL, CLIENTS, TARBALLS, WITH_CONSOLE, WITH_EXAMPLES } from './rows.ts';
-import { chaos, disks, freshTests, job, simulate, suite, tests } from './rows.ts';
+import {
+  ALL,
+  CLIENTS,
+  TARBALLS,
+  WITH_CONSOLE,
+  WITH_EXAMPLES,
+  chaos,
+  disks,
+  freshTests,
+  job,
+  simulate,
+  suite,
+  tests,
+} from './rows.ts';
 
 /** The property and model tests of the gate. Its other tests would only repeat themselves with fresh seeds. */
 const SEEDED_IN_GATE = seededTests().filter((path) =>

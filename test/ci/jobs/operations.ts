@@ -1,7 +1,6 @@
 /** Beyond the hour: what operators see, and brokers on ailing or overloaded machines. */
 import type { Job } from '../job.ts';
-import { ENGINE_AND_PORTS, WITH_CONSOLE } from './rows.ts';
-import { chaos, containers, suite, tests } from './rows.ts';
+import { ENGINE_AND_PORTS, WITH_CONSOLE, chaos, containers, suite, tests } from './rows.ts';
 
 const FAILURE_DETECTION = [
   'packages/replicas/src/{lease,extended-leases}',

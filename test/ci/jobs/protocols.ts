@@ -1,7 +1,6 @@
 /** Beyond the hour: the doors for Kafka, HTTP and MQTT, with other projects' clients. */
 import type { Job } from '../job.ts';
-import { BROKERS, CLIENTS, WITH_EXAMPLES } from './rows.ts';
-import { freshTests, tests } from './rows.ts';
+import { BROKERS, CLIENTS, WITH_EXAMPLES, freshTests, tests } from './rows.ts';
 
 const KAFKA = [
   'packages/{kafka-protocol,kafka-server}/src/',
