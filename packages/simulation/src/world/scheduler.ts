@@ -50,6 +50,8 @@ export class Scheduler {
   readonly trace: Trace;
   /** For checkers: called after each event of a process, when its microtasks have run. */
   afterEvent: ((owner: EventOwner) => void) | undefined;
+  /** Called for each event that is scheduled, even if it is cancelled later. */
+  onSchedule: ((facts: EventFacts) => void) | undefined;
   #lastOwner: EventOwner | undefined;
   #nowUs = 0;
   #sequence = 0;
@@ -158,6 +160,7 @@ export class Scheduler {
   }
 
   #make(timeUs: number, facts: EventFacts, run: () => void): ScheduledEvent {
+    this.onSchedule?.(facts);
     return {
       timeUs,
       sequence: this.#sequence++,

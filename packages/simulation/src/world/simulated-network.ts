@@ -42,6 +42,8 @@ export interface NetworkOptions {
   readonly keepaliveMs?: number;
   /** The number of packet queues per connection. With several, streams can overtake each other. Default: 1. */
   readonly lanes?: number;
+  /** Whether sockets deliver bytes without random cuts and waits. Default: false. */
+  readonly steadySockets?: boolean;
   /** Called when a handler throws anything other than an RpcError or an ApiError. */
   readonly onBug?: (error: unknown) => void;
 }
@@ -93,6 +95,7 @@ export class SimulatedNetwork {
   readonly messageBytesMax: number;
   readonly connectTimeoutMs: number;
   readonly keepaliveMs: number;
+  readonly steadySockets: boolean;
   readonly onBug: (error: unknown) => void;
   /** Gets every packet that is sent, with the names of both hosts. */
   overhear: ((from: string, to: string, packet: Packet) => void) | undefined;
@@ -114,6 +117,7 @@ export class SimulatedNetwork {
     this.messageBytesMax = options.messageBytesMax ?? RPC_MESSAGE_BYTES_MAX;
     this.connectTimeoutMs = options.connectTimeoutMs ?? 5_000;
     this.keepaliveMs = options.keepaliveMs ?? 10_000;
+    this.steadySockets = options.steadySockets ?? false;
     this.#laneCount = options.lanes ?? 1;
     this.onBug = options.onBug ?? ((): void => undefined);
   }

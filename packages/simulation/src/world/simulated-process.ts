@@ -32,6 +32,7 @@ export interface ProcessDeps {
   readonly crc32c: Crc32c;
   readonly hmacSha256: HmacSha256;
   readonly logger: (owner: EventOwner, clock: Clock) => Logger;
+  readonly timerSlackUs?: number | undefined;
   readonly count: (what: string) => void;
   readonly note: (kind: string, target: string, text: string) => void;
 }
@@ -224,7 +225,7 @@ export class SimulatedProcess {
   }
 
   #makeTimers(owner: EventOwner): Timers {
-    const { scheduler } = this.#deps;
+    const { scheduler, timerSlackUs = TIMER_SLACK_US } = this.#deps;
     const slack = this.#deps.prng.split(`${this.name}/${this.#incarnation}/timers`);
     const timer = { kind: 'timer', target: this.name, owner };
     const turn = { kind: 'turn', target: this.name, owner };
@@ -233,7 +234,7 @@ export class SimulatedProcess {
         assert(owner.alive, 'a dead process sets no timer', { process: owner.name });
         const busyUs = Math.max(0, (owner.busyUntilUs ?? 0) - scheduler.nowUs);
         const delayUs = busyUs + (1000 * Math.max(0, delayMs)) / this.clock.rate;
-        const event = scheduler.after(delayUs + slack.float() * TIMER_SLACK_US, timer, run);
+        const event = scheduler.after(delayUs + slack.float() * timerSlackUs, timer, run);
         return { cancel: () => scheduler.cancel(event) };
       },
       soon: (run) => scheduler.soon(turn, run),

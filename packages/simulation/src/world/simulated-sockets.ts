@@ -268,7 +268,9 @@ class SimulatedSocket implements Socket, PacketHandler {
     const { prng } = this.#network;
     const most = Math.min(this.#queuedBytes, PIECE_BYTES_MAX);
     const piece = new Uint8Array(
-      prng.chance(CUT_CHANCE) ? prng.integer(Math.min(1, most), most) : most,
+      !this.#network.steadySockets && prng.chance(CUT_CHANCE)
+        ? prng.integer(Math.min(1, most), most)
+        : most,
     );
     for (let at = 0; ;) {
       const next = this.#unsent[0];
@@ -289,7 +291,8 @@ class SimulatedSocket implements Socket, PacketHandler {
     if (this.#inbox.length === 0 && !this.#isBroken) return;
     this.#isDelivering = true;
     const { prng, scheduler } = this.#network;
-    const waitUs = prng.chance(WAIT_CHANCE) ? 1000 * prng.between(0, WAIT_MAX_MS) : 0;
+    const waits = !this.#network.steadySockets && prng.chance(WAIT_CHANCE);
+    const waitUs = waits ? 1000 * prng.between(0, WAIT_MAX_MS) : 0;
     const facts = { kind: 'bytes', target: this.#end.label, owner: this.#owner };
     scheduler.after(waitUs, facts, () => {
       this.#isDelivering = false;

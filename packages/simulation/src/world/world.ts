@@ -46,6 +46,8 @@ export interface WorldOptions {
   readonly clockDrift?: number;
   /** Wall clocks are off by up to this much in either direction. Default: 50 ms. */
   readonly wallOffsetMaxMs?: number;
+  /** Timers fire late by a random time of up to this many microseconds. Default: 500. */
+  readonly timerSlackUs?: number;
   /** Virtual time after which a run fails. Default: one hour. */
   readonly limitMs?: number;
   /** The lowest log level that the simulated processes output. Default: `info`. */
@@ -297,6 +299,7 @@ export class World {
       prng,
       crc32c,
       hmacSha256,
+      timerSlackUs: this.#options.timerSlackUs,
       logger: (owner: EventOwner, clock: Clock) => this.#logger(owner, clock, {}),
       count: (what: string) => this.count(what),
       note: (kind: string, target: string, text: string) => this.note(kind, target, text),
