@@ -318,7 +318,7 @@ const onlyDoorsKnowClients: Rule = (files) =>
 const BROKER_FOLDERS: Readonly<Record<string, readonly string[]>> = {
   node: [
     ...['config', 'metadata', 'security', 'controller'],
-    ...['lifecycle', 'peers', 'coordinators', 'archive'],
+    ...['lifecycle', 'peers', 'time', 'coordinators', 'archive'],
   ],
   services: ['core', 'security', 'schemas', 'relay'],
   transactions: ['coordinator', 'services'],

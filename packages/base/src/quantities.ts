@@ -114,3 +114,16 @@ export function unitOfSetting(name: string): Unit | undefined {
   if (name.endsWith('.minutes')) return 'min';
   return /\.bytes\b|\.buffer\.size$|\.throttled\.rate$/.test(name) ? 'bytes' : undefined;
 }
+
+/** 1234 → "1.2 s"; 93_600_000 → "1 d 2 h" */
+export function durationText(ms: number): string {
+  if (ms < 1000) return `${Math.round(ms)} ms`;
+  if (ms < 60_000) return `${(ms / 1000).toFixed(1)} s`;
+  const seconds = Math.round(ms / 1000);
+  const minutes = Math.floor(seconds / 60);
+  if (minutes < 60) return `${minutes} min ${seconds % 60} s`;
+  const hours = Math.floor(minutes / 60);
+  return hours < 24
+    ? `${hours} h ${minutes % 60} min`
+    : `${Math.floor(hours / 24)} d ${hours % 24} h`;
+}

@@ -10,6 +10,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
+import { hostClock } from '@relevo/base/ports';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Clock, Principal } from '@relevo/base/ports';
 import {
@@ -85,7 +86,7 @@ export class ClientLogin {
     const { logins, sessions, clock } = this.#deps;
     if (this.#exchange !== undefined)
       throw new ApiError('ILLEGAL_SASL_STATE', 'a request came before the login was complete');
-    if (this.#expiresMs < Infinity && clock.wallMs() > this.#expiresMs) {
+    if (this.#expiresMs < Infinity && hostClock(clock).wallMs() > this.#expiresMs) {
       throw loginRefusal('the client has not logged in again within connections.max.reauth.ms');
     }
     if (this.#session !== undefined) return caller;
@@ -155,7 +156,7 @@ export class ClientLogin {
     else if (userOf(login.principal) === userOf(this.principal)) this.#session.renew(login);
     else throw loginRefusal('a connection can only log in again as the same user');
     this.#exchange = undefined;
-    const nowMs = clock.wallMs();
+    const nowMs = hostClock(clock).wallMs();
     this.#expiresMs = Math.min(
       nowMs + (this.#options.lifetimeMs || Infinity),
       login.expiresMs ?? Infinity,

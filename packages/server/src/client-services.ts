@@ -32,6 +32,7 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { WrongClock } from '@relevo/node/peers/calls/inspection';
 import { createSchedules } from '@relevo/queues/schedules/create-schedules';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { QueueSettings } from '@relevo/queues/services/queue-settings';
@@ -98,6 +99,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly topics: Topics;
   readonly logs: LogDirs;
   readonly topicDefaults: TopicSettings;
+  readonly wrongClocks: () => readonly WrongClock[];
 }
 
 /** The basic dependencies, such as the clock and the cluster metadata, that every client service gets. */
@@ -544,6 +546,7 @@ function buildInspection(
     freshness,
     brokerSettings,
     logs,
+    wrongClocks: node.wrongClocks,
     produces,
     offsets,
     relay,

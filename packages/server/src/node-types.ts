@@ -11,6 +11,7 @@ import type { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { StartError } from '@relevo/node/start-error';
+import type { TimekeeperOptions } from '@relevo/node/time/timekeeper';
 import type { ShareIo } from '@relevo/queues/shares/share-io';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { Authorizer } from '@relevo/services/core/access';
@@ -76,7 +77,7 @@ export interface BrokerParts {
 }
 
 /** Options that apply to one start of a node, and cannot be set in its configuration file. */
-export interface StartOptions {
+export interface StartOptions extends TimekeeperOptions {
   /**
    * Decides what clients may do. By default the ACLs in the metadata decide, as `acl.mode` says.
    */

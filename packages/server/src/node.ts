@@ -34,6 +34,7 @@ import { ExpiryKeeper } from '@relevo/node/metadata/expiry-keeper';
 import { KnownVoters } from '@relevo/node/metadata/known-voters';
 import { createFollower } from '@relevo/node/metadata/metadata-follower';
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
+import { OtherNodes } from '@relevo/node/metadata/other-nodes';
 import { createQuorumNames } from '@relevo/node/metadata/quorum-names';
 import { featuresComponent, supportedFeatures } from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
@@ -41,6 +42,7 @@ import { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { expectingCluster, expectingNodes } from '@relevo/node/peers/own-cluster';
 import { createMembers } from '@relevo/node/security/create-members';
 import { StartError } from '@relevo/node/start-error';
+import { Timekeeper } from '@relevo/node/time/timekeeper';
 import { createClusterServices } from '@relevo/services/core/cluster-services';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import { createSecurity } from '@relevo/services/security/create-security';
@@ -130,7 +132,9 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });
   const freshness = new MetadataFreshness({ ...deps, controller: controllerAdmin, lifecycle });
   const isServing = (): boolean => freshness.cutOff === undefined;
-  const reachability = new Reachability(config, { ...inCluster, isServing });
+  const otherNodes = new OtherNodes(config['node.id'], inCluster);
+  const reachability = new Reachability(config, { image, otherNodes, isServing });
+  const timekeeper = new Timekeeper(config['node.id'], { ...deps, otherNodes }, options);
   const addressChange = new AddressChange(config, {
     ...deps,
     reachability,
@@ -164,7 +168,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     options.authorizer,
   );
   const fetchBudget = createFetchBudget(config['fetch.memory.max.bytes'], deps);
-  const node = { ...below, ...security, fetchBudget };
+  const node = { ...below, ...security, fetchBudget, wrongClocks: () => timekeeper.wrongClocks };
   const { component: clusterServices, ...cluster } = createClusterServices(config, {
     ...node,
     defaults,
@@ -200,6 +204,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     // The network listeners open before the controller starts, so that voters can reach each other.
     // They close before the controller stops, so they need two entries in this list.
     { name: 'listeners, opened', start: () => listeners.open() },
+    timekeeper,
     ...(controller === undefined ? [] : [controllerComponent(controller)]),
     { name: 'listeners, closed', stop: () => listeners.close() },
     { name: 'metadata follower', start: () => follower?.start(), stop: () => follower?.close() },

@@ -10,6 +10,7 @@ import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { startError } from '@relevo/node/start-error';
 import type { StartError } from '@relevo/node/start-error';
+import { ClusterClock } from '@relevo/node/time/cluster-clock';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { openDirectory } from './data-directory.ts';
 import type { NodeHealth } from './node-health.ts';
@@ -26,6 +27,8 @@ export interface Assembled {
 type Assemble = (opened: Opened) => Assembled;
 
 export interface Opened extends NodeDeps {
+  readonly clock: ClusterClock;
+  readonly untilClockSettled: () => Promise<void>;
   readonly settings: NodeSettings;
   readonly directory: LogDirectory;
   readonly onFatal: (reason: StartError) => void;
@@ -57,9 +60,12 @@ export class RunningNode implements Node {
       const retirement = retirementOf(this.#config, this.#deps);
       if (retirement !== undefined) return this.#failed(retirement);
       const directory = openDirectory(this.#config, this.#deps);
+      const clock = new ClusterClock(this.#deps.clock);
       try {
         this.#node = this.#assemble({
           ...this.#deps,
+          clock,
+          untilClockSettled: () => clock.untilSettled(),
           settings: this.settings,
           directory,
           onFatal: (reason) => this.#failed(reason),

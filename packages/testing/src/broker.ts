@@ -170,6 +170,7 @@ export class Broker {
       ports,
       node: createNode(config, ports, {
         pausesExpiry: false,
+        sharesClock: true,
         components: ({ image }) => {
           run.image = image;
           return [];

@@ -124,7 +124,25 @@ export function judgeClocks(facts: Facts): Finding[] {
   const offsets = skews.map(({ skew }) => skew.offsetMs);
   const apart = Math.max(...offsets) - Math.min(...offsets);
   const ours = skews.length > 1 && apart <= SKEW_WARN_MS;
-  return skews.map(({ id, skew }) => judgeClock(id, skew, ours));
+  const reported = judgeReportedClocks(facts);
+  const measured = skews.filter(({ id }) => !reported.has(id));
+  return [...reported.values(), ...measured.map(({ id, skew }) => judgeClock(id, skew, ours))];
+}
+
+/**
+ * Returns a finding for each clock that the nodes themselves take for wrong. Their reports do not
+ * depend on this machine's clock, and cover controllers that clients cannot reach.
+ */
+function judgeReportedClocks(facts: Facts): Map<number, Finding> {
+  const brokers = firstMetadata(facts)?.brokers ?? [];
+  const reports = knownNodes(facts).flatMap(({ node }) => node.wrongClocks);
+  return new Map(
+    reports.map(({ nodeId, problem, advice }) => {
+      const subject = `${brokers.some(({ id }) => id === nodeId) ? 'broker' : 'node'} ${nodeId}`;
+      const text = { found: printable(problem), change: printable(advice) };
+      return [nodeId, trouble('fail', 'clock', subject, text)];
+    }),
+  );
 }
 
 /** Reports a broker's clock skew. Set `ours` if all brokers' clocks agree, to blame this machine's clock instead. */

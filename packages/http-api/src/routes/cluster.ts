@@ -64,6 +64,12 @@ export const CLUSTER_ROUTES = {
           overloads: z
             .array(z.object({ resource: string, problem: string, advice: string }))
             .optional(),
+          wrongClocks: z
+            .array(z.object({ nodeId: number, offsetMs: number, problem: string, advice: string }))
+            .optional()
+            .describe(
+              'The nodes whose clocks are more than 10 s from the time that this broker uses.',
+            ),
         }),
       ),
       topics: number,

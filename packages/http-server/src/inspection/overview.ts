@@ -18,6 +18,7 @@ import type {
   GroupOffset,
   ResourceUse,
   TopicLogs,
+  WrongClock,
 } from '@relevo/node/peers/calls/inspection';
 import {
   OVERVIEW_DISKS,
@@ -58,6 +59,7 @@ export interface OverviewDeps extends Known, OverloadDeps {
   readonly logs: LogDirs;
   readonly groups: GroupHost;
   readonly lagHistory: LagHistory;
+  readonly wrongClocks: () => readonly WrongClock[];
 }
 
 export class Overview {
@@ -74,6 +76,7 @@ export class Overview {
     this.#resources = this.#define(OVERVIEW_DISKS, async () => ({
       ...diskHere(deps),
       overloads: overloadsOf(deps),
+      wrongClocks: deps.wrongClocks(),
     }));
     this.#lags = this.#define(OVERVIEW_LAGS, async (group) => lagsHere(deps, group));
     this.#offsets = this.#define(OVERVIEW_OFFSETS, (topic) => offsetsHere(deps, topic));

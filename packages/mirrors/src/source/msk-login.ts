@@ -5,6 +5,7 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
+import { hostClock } from '@relevo/base/ports';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { Connection, SourcePorts } from './connection.ts';
 
@@ -55,7 +56,7 @@ export async function mskMessage(
       ? undefined
       : { accessKeyId: username, secretAccessKey: password, sessionToken };
   const signed = await sourceLogins
-    .signForMsk({ host, region, keys, wallMs: clock.wallMs() })
+    .signForMsk({ host, region, keys, wallMs: hostClock(clock).wallMs() })
     .catch((error: unknown) => {
       throw connection.error(`needs an AWS identity, but ${messageOf(error)}`);
     });

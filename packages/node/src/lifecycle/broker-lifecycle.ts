@@ -24,7 +24,7 @@ import { ApiError, errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerEpoch } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import { RpcError } from '@relevo/base/ports';
+import { RpcError, hostClock } from '@relevo/base/ports';
 import type {
   Channel,
   Clock,
@@ -108,7 +108,7 @@ const LATE_SHARE = 0.2;
 
 interface Sending {
   readonly atMs: number;
-  /** Wall-clock time, which also advances while the machine is suspended. */
+  /** The machine's wall clock, which also advances while the machine is suspended. */
   readonly wallMs: number;
 }
 
@@ -227,7 +227,7 @@ export class BrokerLifecycle {
     // A broker that has reported a bad disk or asked to shut down may be removed from the ISRs at
     // any moment, however recent its last heartbeat is.
     if (atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
-    const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
+    const agoMs = Math.max(clock.monotonicMs() - atMs, hostClock(clock).wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
 
@@ -500,7 +500,7 @@ export class BrokerLifecycle {
     if (diskSyncMs < 0 || this.#diskHangs) this.#badDiskMs = nowMs;
     this.#reportedChange = publisher.image().appliedChanges.at(-1);
     session.sequence++;
-    session.sent.set(session.sequence, { atMs: nowMs, wallMs: clock.wallMs() });
+    session.sent.set(session.sequence, { atMs: nowMs, wallMs: hostClock(clock).wallMs() });
     session.sent.delete(session.sequence - UNCOUNTED_MAX);
     session.stream.send(
       brokerHeartbeat({

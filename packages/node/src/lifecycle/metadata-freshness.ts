@@ -3,7 +3,8 @@
  * the broker is fenced. The node must then not tell a client that something does not exist.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import type { Timers } from '@relevo/base/ports';
+import { isSettled } from '@relevo/base/ports';
+import type { Clock, Timers } from '@relevo/base/ports';
 import { isUnfencingComplete } from '@relevo/controller/cold-start';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -17,6 +18,8 @@ import type { BrokerLifecycle } from './broker-lifecycle.ts';
  * metadata up to it.
  */
 const CATCH_UP_MS = 2000;
+const UNSETTLED =
+  'the node is asking the others for the time, after a start or a jump of its clock';
 
 export class MetadataFreshness {
   readonly #publisher: MetadataPublisher;
@@ -26,6 +29,7 @@ export class MetadataFreshness {
   #firstElections: Promise<boolean> | undefined;
 
   readonly #controller: Pick<ControllerAdminClient, 'committedIndex'>;
+  readonly #clock: Clock;
   readonly #timers: Timers;
   /**
    * The running attempt to catch up with the controller's metadata. Callers that arrive meanwhile
@@ -35,11 +39,13 @@ export class MetadataFreshness {
   #next: Promise<void> | undefined;
 
   constructor(deps: {
+    readonly clock: Clock;
     readonly timers: Timers;
     readonly publisher: MetadataPublisher;
     readonly controller: Pick<ControllerAdminClient, 'committedIndex'>;
     readonly lifecycle: BrokerLifecycle | undefined;
   }) {
+    this.#clock = deps.clock;
     this.#timers = deps.timers;
     this.#publisher = deps.publisher;
     this.#controller = deps.controller;
@@ -144,20 +150,26 @@ export class MetadataFreshness {
    */
   get cutOff(): string | undefined {
     if (this.#publisher.controller() === undefined) return 'no active controller is known';
-    if (this.#lifecycle === undefined) return undefined;
-    if (this.#lifecycle.brokerEpoch === undefined) return 'the broker is not registered yet';
-    return this.#lifecycle.fenced ? 'the broker is fenced' : undefined;
+    const lifecycle = this.#lifecycle;
+    if (lifecycle && lifecycle.brokerEpoch === undefined) return 'the broker is not registered yet';
+    if (lifecycle?.fenced) return 'the broker is fenced';
+    return isSettled(this.#clock) ? undefined : UNSETTLED;
   }
 
-  /** Returns the broker's lease: its right to act as a leader, which lasts while its heartbeats are confirmed. */
+  /**
+   * Returns the broker's lease: its right to act as a leader, which lasts while its heartbeats are
+   * confirmed. It does not count while the time is in doubt, because a leader stamps and checks records by it.
+   */
   leaseOf(lifecycle: BrokerLifecycle): Lease {
+    const clock = this.#clock;
     return {
-      isValid: () => lifecycle.hasStrictLease,
-      isValidOrExtended: () => !lifecycle.fenced,
-      leftMs: () => lifecycle.leaseLeftMs,
+      isValid: () => lifecycle.hasStrictLease && isSettled(clock),
+      isValidOrExtended: () => !lifecycle.fenced && isSettled(clock),
+      leftMs: () => (isSettled(clock) ? lifecycle.leaseLeftMs : undefined),
       isCertain: () => lifecycle.certain,
       untilCertain: () => lifecycle.untilCertain(),
-      whyInvalid: () => this.#outOfTouch(),
+      whyInvalid: () =>
+        lifecycle.hasStrictLease ? `${UNSETTLED}: retry shortly` : this.#outOfTouch(),
     };
   }
 

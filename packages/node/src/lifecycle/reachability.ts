@@ -2,22 +2,21 @@
  * Finds out whether the other nodes can reach this one by its name. Only they can tell, because each
  * may have its own cache of DNS. So this node asks them to call it back.
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { brokerId } from '@relevo/base/ids';
-import { route, RpcError } from '@relevo/base/ports';
-import type { Method, Ports, Route } from '@relevo/base/ports';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { KnownVoters } from '../metadata/known-voters.ts';
+import type { OtherNodes } from '../metadata/other-nodes.ts';
 
 const CALL_BACK_MS = 1500;
 /** Timeout for asking another node to test a connection to this one. It must exceed the timeout of that test. */
 const ANSWER_MS = 2 * CALL_BACK_MS;
 
-export interface ReachabilityDeps extends DistanceDeps, Pick<Ports, 'transport'> {
+export interface ReachabilityDeps {
   readonly image: () => ClusterImage;
-  readonly known: Pick<KnownVoters, 'members'>;
+  readonly otherNodes: OtherNodes;
   /** Whether this node knows an active controller, and is not fenced. */
   readonly isServing: () => boolean;
 }
@@ -50,8 +49,13 @@ export class Reachability {
   /** Whether any other node is serving clients. False, for example, while the whole cluster is starting. */
   isAnyServing(): Promise<boolean> {
     return new Promise((resolve) => {
-      const asked = [...this.#others().values()].map(async (address) => {
-        const answer = await this.#call(address, DiscoveryService.identify, {}, ANSWER_MS);
+      const asked = [...this.#deps.otherNodes.addresses().values()].map(async (address) => {
+        const answer = await this.#deps.otherNodes.call(
+          address,
+          DiscoveryService.identify,
+          {},
+          ANSWER_MS,
+        );
         if (answer === 'tooOld' || (answer !== 'silent' && answer.serving)) resolve(true);
       });
       void Promise.all(asked).then(() => resolve(false));
@@ -61,9 +65,14 @@ export class Reachability {
   /** Asks the other nodes to connect to this one. Returns the ids of the running nodes that still cannot. */
   async whoCannotCall(): Promise<number[]> {
     const request = { nodeId: this.#nodeId };
-    const asked = [...this.#others()].map(async ([id, address]) => {
+    const asked = [...this.#deps.otherNodes.addresses()].map(async ([id, address]) => {
       if (this.#calledBack.has(id)) return [];
-      const answer = await this.#call(address, DiscoveryService.callBack, request, ANSWER_MS);
+      const answer = await this.#deps.otherNodes.call(
+        address,
+        DiscoveryService.callBack,
+        request,
+        ANSWER_MS,
+      );
       if (answer === 'tooOld') return [];
       if (answer === 'silent' || answer.nodeId !== id)
         return this.#deps.image().brokers.get(brokerId(id))?.fenced === false ? [id] : [];
@@ -76,38 +85,15 @@ export class Reachability {
 
   /** Whether node `id` answers at its address. Checks its identity, since stale DNS may lead to another node. */
   async #reaches(id: number): Promise<boolean> {
-    const address = this.#others().get(id);
+    const address = this.#deps.otherNodes.addresses().get(id);
     if (address === undefined) return false;
-    const answer = await this.#call(address, DiscoveryService.identify, {}, CALL_BACK_MS);
+    const answer = await this.#deps.otherNodes.call(
+      address,
+      DiscoveryService.identify,
+      {},
+      CALL_BACK_MS,
+    );
     if (answer === 'silent' || answer === 'tooOld') return false;
     return answer.nodeId === id && answer.clusterId === this.#clusterId;
-  }
-
-  /** The addresses of the other controllers and brokers, by id. */
-  #others(): Map<number, string> {
-    const { voters, observers } = this.#deps.known.members();
-    const others = new Map([...voters, ...observers].map(({ id, address }) => [id, address]));
-    for (const { id, peerAddress } of this.#deps.image().brokers.values())
-      others.set(id, peerAddress);
-    others.delete(this.#nodeId);
-    return others;
-  }
-
-  /** Calls another node over a new connection, so that its host name is looked up in DNS again. */
-  async #call<Request, Response>(
-    address: string,
-    method: Method<Request, Response, 'unary'>,
-    request: Request,
-    timeoutMs: number,
-  ): Promise<Response | 'tooOld' | 'silent'> {
-    const channel = this.#deps.transport.dial(address);
-    try {
-      const deadlineMs = overDistance(this.#deps, timeoutMs);
-      return await channel.call(method, request, { deadlineMs });
-    } catch (error) {
-      return error instanceof RpcError && error.status === 'UNIMPLEMENTED' ? 'tooOld' : 'silent';
-    } finally {
-      channel.close();
-    }
   }
 }

@@ -40,7 +40,11 @@ import type { SecretTroubles } from './secret-troubles.ts';
  */
 const WAITING_BYTES_MAX = 8 * 2 ** 20;
 /** Methods that older nodes lack. UNIMPLEMENTED is returned unchanged for them, because their callers handle it. */
-const OPTIONAL_CALLS = new Set([DiscoveryService.identify.path, DiscoveryService.callBack.path]);
+const OPTIONAL_CALLS = new Set(
+  [DiscoveryService.identify, DiscoveryService.callBack, DiscoveryService.readClock].map(
+    ({ path }) => path,
+  ),
+);
 
 export interface MemberChannelDeps {
   readonly timers: Timers;

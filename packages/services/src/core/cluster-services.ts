@@ -1,5 +1,6 @@
 /** The client-facing services that run on every node, including controller-only nodes. */
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
+import { hostClock } from '@relevo/base/ports';
 import type { Component } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
@@ -41,6 +42,7 @@ export interface ClusterServicesDeps
   };
   /** Why the node is not ready; undefined: it is ready. */
   readonly unready: () => string | undefined;
+  readonly wrongClocks: () => NodeState['wrongClocks'];
 }
 
 export interface ClusterServices {
@@ -67,7 +69,7 @@ export function createClusterServices(
     config,
     untilCurrent: () => freshness.untilCurrent(),
     nodeState: () => ({
-      clockMs: deps.clock.wallMs(),
+      clockMs: hostClock(deps.clock).wallMs(),
       controllerId: controllerId(),
       metadataIndex: image().index,
       voters: deps.known.voters(),
@@ -80,6 +82,7 @@ export function createClusterServices(
       offline: health.offline,
       disk: health.disk,
       overloads: overloadsOf(deps),
+      wrongClocks: deps.wrongClocks(),
       ...health.repairs,
     }),
   });

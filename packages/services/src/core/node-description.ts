@@ -4,10 +4,11 @@ import { VERSION } from '@relevo/base/version';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { insecureListeners } from '@relevo/node/config/listener-security';
 import type { NodeConfig, Voter } from '@relevo/node/config/node-config';
-import type { Overload } from '@relevo/node/peers/calls/inspection';
+import type { Overload, WrongClock } from '@relevo/node/peers/calls/inspection';
 
 /** The parts of the description that change while the node runs. */
 export interface NodeState {
+  /** The clock of the node's machine, which may differ from the cluster's time. */
   readonly clockMs: number;
   readonly controllerId: number | undefined;
   readonly metadataIndex: number;
@@ -34,6 +35,7 @@ export interface NodeState {
   readonly expiryPause: ExpiryPause | undefined;
   readonly aclMode: string;
   readonly overloads: readonly Overload[];
+  readonly wrongClocks: readonly WrongClock[];
 }
 
 export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' | 'voters'> {
@@ -97,4 +99,5 @@ export const describeNode = (
   repairedSegments: state.repairedSegments,
   disk: state.disk,
   overloads: state.overloads,
+  wrongClocks: state.wrongClocks,
 });

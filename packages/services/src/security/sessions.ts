@@ -10,6 +10,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { hostClock } from '@relevo/base/ports';
 import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
 import type { Credential } from '@relevo/controller/parts/security';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -177,7 +178,7 @@ export class Sessions {
         'the user was deleted, or its password has changed',
       );
     }
-    if (expiresMs !== undefined && clock.wallMs() >= expiresMs) {
+    if (expiresMs !== undefined && hostClock(clock).wallMs() >= expiresMs) {
       return new ApiError('SASL_AUTHENTICATION_FAILED', 'the token has expired: get a new one');
     }
     const needsMetadata =

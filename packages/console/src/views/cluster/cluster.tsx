@@ -23,6 +23,11 @@ export function Cluster(): VNode {
       <Loaded query={cluster}>
         {(data) => (
           <>
+            {wrongClocksOf(data).map(({ problem, advice }) => (
+              <Notice tone="warning">
+                A clock is wrong: {problem}. <strong>What to do:</strong> {advice}.
+              </Notice>
+            ))}
             {data.brokers.flatMap(({ id, overloads = [] }) =>
               overloads.map(({ problem, advice }) => (
                 <Notice tone="warning">
@@ -84,6 +89,8 @@ function Health({
     underReplicated > 0 ||
     ailing.length > 0 ||
     brokers.some(({ fenced, degradation }) => fenced || degradation);
+  if (!isDegraded && wrongClocksOf({ brokers }).length > 0)
+    return <Badge tone="warning">A clock is wrong</Badge>;
   if (!isDegraded && brokers.some(({ overloads = [] }) => overloads.length > 0))
     return <Badge tone="warning">Overloaded</Badge>;
   return isDegraded ? (
@@ -178,4 +185,12 @@ function Ailing({ ailing }: Description): VNode {
       />
     </Card>
   );
+}
+
+type WrongClock = NonNullable<Description['brokers'][number]['wrongClocks']>[number];
+
+/** Returns one report for each wrong clock, although every broker reports it. */
+function wrongClocksOf({ brokers }: Pick<Description, 'brokers'>): WrongClock[] {
+  const reports = brokers.flatMap(({ wrongClocks = [] }) => wrongClocks);
+  return [...new Map(reports.map((report) => [report.nodeId, report])).values()];
 }

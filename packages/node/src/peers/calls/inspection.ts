@@ -86,11 +86,21 @@ export interface Overload {
   readonly advice: string;
 }
 
-/** A broker's disk usage, and its overloaded resources. Older brokers do not send `overloads`. */
+/** A machine whose clock is more than 10 s from the time that a node uses. */
+export interface WrongClock {
+  readonly nodeId: number;
+  /** How far the clock of the node's machine is ahead; negative if it is behind. */
+  readonly offsetMs: number;
+  readonly problem: string;
+  readonly advice: string;
+}
+
+/** A broker's disk usage, and what troubles it. Older brokers do not send the optional fields. */
 export interface ResourceUse {
   readonly usedBytes: number;
   readonly freeBytes: number;
   readonly overloads?: readonly Overload[] | undefined;
+  readonly wrongClocks?: readonly WrongClock[] | undefined;
 }
 
 export type GroupOffset = CommittedOffset & { readonly group: string };
@@ -160,6 +170,9 @@ export const OVERVIEW_DISKS: Call<undefined, ResourceUse> = {
     usedBytes: number,
     freeBytes: number,
     overloads: optional(array(object({ resource: string, problem: string, advice: string }))),
+    wrongClocks: optional(
+      array(object({ nodeId: number, offsetMs: number, problem: string, advice: string })),
+    ),
   }),
 };
 

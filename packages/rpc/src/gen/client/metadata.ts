@@ -13,6 +13,7 @@ import {
   int64Size,
   messageCodec,
   sint32Size,
+  sint64Size,
 } from '../../wire.ts';
 import { type ListenerAddress, ListenerAddressCodec } from '../common/listeners.ts';
 import type { Method } from '@relevo/base/ports';
@@ -822,6 +823,10 @@ export interface NodeDescription {
   readonly rack: string;
   /** Empty if clients do not overload the node. */
   readonly overloads: readonly NodeOverload[];
+  /**
+   * The nodes, this one included, whose clocks are more than 10 s from the time that this one uses.
+   */
+  readonly wrongClocks: readonly WrongClock[];
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -852,6 +857,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   expiryPause: init.expiryPause,
   rack: init.rack ?? '',
   overloads: init.overloads ?? [],
+  wrongClocks: init.wrongClocks ?? [],
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -894,6 +900,8 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   if (message.rack !== '') size += 2 + encoder.stringSize(message.rack);
   for (const item of message.overloads)
     size += 2 + encoder.close(encoder.open(), sizeNodeOverload(item, encoder));
+  for (const item of message.wrongClocks)
+    size += 2 + encoder.close(encoder.open(), sizeWrongClock(item, encoder));
   return size;
 }
 
@@ -1007,6 +1015,11 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.nested();
     writeNodeOverload(item, encoder);
   }
+  for (const item of message.wrongClocks) {
+    encoder.varint(226);
+    encoder.nested();
+    writeWrongClock(item, encoder);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -1036,6 +1049,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   let expiryPause: ExpiryPause | undefined = undefined;
   let rack: string = '';
   const overloads: NodeOverload[] = [];
+  const wrongClocks: WrongClock[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1117,6 +1131,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 218:
         overloads.push(readNodeOverload(decoder, decoder.end()));
         break;
+      case 226:
+        wrongClocks.push(readWrongClock(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1149,7 +1166,87 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     expiryPause,
     rack,
     overloads,
+    wrongClocks,
   };
+}
+
+export interface WrongClock {
+  readonly nodeId: number;
+  /** How far the clock of the node's machine is ahead; negative if it is behind. */
+  readonly offsetMs: number;
+  /** What is wrong, and what to do, for people. */
+  readonly problem: string;
+  readonly advice: string;
+}
+
+/** Creates a WrongClock. Missing fields get proto3's default. */
+export const wrongClock = (init: Partial<WrongClock> = {}): WrongClock => ({
+  nodeId: init.nodeId ?? 0,
+  offsetMs: init.offsetMs ?? 0,
+  problem: init.problem ?? '',
+  advice: init.advice ?? '',
+});
+
+export const WrongClockCodec: MessageCodec<WrongClock> = messageCodec(
+  sizeWrongClock,
+  writeWrongClock,
+  readWrongClock,
+);
+
+function sizeWrongClock(message: WrongClock, encoder: Encoder): number {
+  let size = 0;
+  if (message.nodeId !== 0) size += 1 + int32Size(message.nodeId);
+  if (message.offsetMs !== 0) size += 1 + sint64Size(message.offsetMs);
+  if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
+  if (message.advice !== '') size += 1 + encoder.stringSize(message.advice);
+  return size;
+}
+
+function writeWrongClock(message: WrongClock, encoder: Encoder): void {
+  if (message.nodeId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.nodeId);
+  }
+  if (message.offsetMs !== 0) {
+    encoder.byte(16);
+    encoder.sint64(message.offsetMs);
+  }
+  if (message.problem !== '') {
+    encoder.byte(26);
+    encoder.string(message.problem);
+  }
+  if (message.advice !== '') {
+    encoder.byte(34);
+    encoder.string(message.advice);
+  }
+}
+
+function readWrongClock(decoder: Decoder, end: number): WrongClock {
+  let nodeId: number = 0;
+  let offsetMs: number = 0;
+  let problem: string = '';
+  let advice: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        nodeId = decoder.int32();
+        break;
+      case 16:
+        offsetMs = decoder.sint64();
+        break;
+      case 26:
+        problem = decoder.string();
+        break;
+      case 34:
+        advice = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { nodeId, offsetMs, problem, advice };
 }
 
 export interface NodeOverload {

@@ -9,9 +9,135 @@ import {
   type Encoder,
   type MessageCodec,
   int32Size,
+  int64Size,
   messageCodec,
 } from '../../wire.ts';
 import type { Method } from '@relevo/base/ports';
+
+/** All times are in ms since 1970. */
+export interface ReadClockRequest {
+  /** The caller, and the clock of its machine. */
+  readonly nodeId: number;
+  readonly hostMs: number;
+}
+
+/** Creates a ReadClockRequest. Missing fields get proto3's default. */
+export const readClockRequest = (init: Partial<ReadClockRequest> = {}): ReadClockRequest => ({
+  nodeId: init.nodeId ?? 0,
+  hostMs: init.hostMs ?? 0,
+});
+
+export const ReadClockRequestCodec: MessageCodec<ReadClockRequest> = messageCodec(
+  sizeReadClockRequest,
+  writeReadClockRequest,
+  readReadClockRequest,
+);
+
+function sizeReadClockRequest(message: ReadClockRequest, _encoder: Encoder): number {
+  let size = 0;
+  if (message.nodeId !== 0) size += 1 + int32Size(message.nodeId);
+  if (message.hostMs !== 0) size += 1 + int64Size(message.hostMs);
+  return size;
+}
+
+function writeReadClockRequest(message: ReadClockRequest, encoder: Encoder): void {
+  if (message.nodeId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.nodeId);
+  }
+  if (message.hostMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.hostMs);
+  }
+}
+
+function readReadClockRequest(decoder: Decoder, end: number): ReadClockRequest {
+  let nodeId: number = 0;
+  let hostMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        nodeId = decoder.int32();
+        break;
+      case 16:
+        hostMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { nodeId, hostMs };
+}
+
+export interface ReadClockResponse {
+  readonly nodeId: number;
+  /** The clock of the node's machine. */
+  readonly hostMs: number;
+  /** The time that the node uses, if a majority has confirmed it at some point; otherwise 0. */
+  readonly confirmedMs: number;
+}
+
+/** Creates a ReadClockResponse. Missing fields get proto3's default. */
+export const readClockResponse = (init: Partial<ReadClockResponse> = {}): ReadClockResponse => ({
+  nodeId: init.nodeId ?? 0,
+  hostMs: init.hostMs ?? 0,
+  confirmedMs: init.confirmedMs ?? 0,
+});
+
+export const ReadClockResponseCodec: MessageCodec<ReadClockResponse> = messageCodec(
+  sizeReadClockResponse,
+  writeReadClockResponse,
+  readReadClockResponse,
+);
+
+function sizeReadClockResponse(message: ReadClockResponse, _encoder: Encoder): number {
+  let size = 0;
+  if (message.nodeId !== 0) size += 1 + int32Size(message.nodeId);
+  if (message.hostMs !== 0) size += 1 + int64Size(message.hostMs);
+  if (message.confirmedMs !== 0) size += 1 + int64Size(message.confirmedMs);
+  return size;
+}
+
+function writeReadClockResponse(message: ReadClockResponse, encoder: Encoder): void {
+  if (message.nodeId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.nodeId);
+  }
+  if (message.hostMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.hostMs);
+  }
+  if (message.confirmedMs !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.confirmedMs);
+  }
+}
+
+function readReadClockResponse(decoder: Decoder, end: number): ReadClockResponse {
+  let nodeId: number = 0;
+  let hostMs: number = 0;
+  let confirmedMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        nodeId = decoder.int32();
+        break;
+      case 16:
+        hostMs = decoder.int64();
+        break;
+      case 24:
+        confirmedMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { nodeId, hostMs, confirmedMs };
+}
 
 export interface IdentifyRequest {}
 
@@ -395,6 +521,8 @@ export interface DiscoveryService {
    * Calls Identify at the address that this node knows for another one. That node asks after its IP address has changed.
    */
   readonly callBack: Method<CallBackRequest, CallBackResponse, 'unary'>;
+  /** Tells the node's time, so that a majority can outvote a wrong clock. Older nodes lack it. */
+  readonly readClock: Method<ReadClockRequest, ReadClockResponse, 'unary'>;
 }
 export const DiscoveryService: DiscoveryService = {
   findControllers: {
@@ -417,5 +545,12 @@ export const DiscoveryService: DiscoveryService = {
     audience: 'cluster',
     request: CallBackRequestCodec,
     response: CallBackResponseCodec,
+  },
+  readClock: {
+    path: '/relevo.cluster.v1.Discovery/ReadClock',
+    kind: 'unary',
+    audience: 'cluster',
+    request: ReadClockRequestCodec,
+    response: ReadClockResponseCodec,
   },
 };
