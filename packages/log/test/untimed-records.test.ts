@@ -82,3 +82,17 @@ test('neither a restart nor compaction makes them younger', async () => {
   expect([startAt(third, after(9)), startAt(third, after(11))]).toEqual([0, 4]);
   await third.close();
 });
+
+test("after a restart they are as old as the cluster's time said, whatever the machine's clock did", async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'relevo-untimed-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const open = (): PartitionLog => openLog(new NodeDisk(), { directory, config: config(SMALL) });
+  const writtenMs = Date.now() + 365 * 24 * HOUR_MS;
+  const first = open();
+  for (let count = 0; count < 2; count++) write(first, -1, writtenMs);
+  await first.close();
+  const second = open();
+  const starts = [9, 11].map((hours) => startAt(second, writtenMs + hours * HOUR_MS));
+  expect(starts).toEqual([0, 2]);
+  await second.close();
+});

@@ -80,6 +80,10 @@ export class TailedFile implements DiskFile, Tail {
     return this.hasTail ? this.#from + this.#length : this.#file.size();
   }
 
+  setModifiedMs(wallMs: number): void {
+    this.#file.setModifiedMs?.(wallMs);
+  }
+
   write(bytes: Uint8Array, position: number): void {
     this.writeTail();
     this.#file.write(bytes, position);

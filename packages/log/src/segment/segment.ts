@@ -365,6 +365,7 @@ export class Segment {
   /** Lets the segment cache close the file again. Call it when all writes are synced. */
   unpin(): void {
     this.#pinned = false;
+    this.#dateFile();
     if (this.#state === 'sealed') this.#cache.touch(this);
   }
 
@@ -576,7 +577,18 @@ export class Segment {
     return new LogError('corrupt', `cannot truncate to offset ${offset}: ${where}: ${why}`);
   }
 
+  /**
+   * A segment without timestamps is as old as its file after a restart. The machine's clock dates
+   * that file, and may be wrong, so this gives it the time that the writer has named.
+   */
+  #dateFile(): void {
+    const isUntimed = this.#indexes !== undefined && this.#indexes.latest === undefined;
+    if (isUntimed && this.#lastWriteMs !== undefined)
+      this.#file?.setModifiedMs?.(this.#lastWriteMs);
+  }
+
   #close(): void {
+    this.#dateFile();
     this.#file?.close();
     this.#file = undefined;
   }
