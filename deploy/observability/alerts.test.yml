@@ -91,6 +91,26 @@ tests:
         eval_time: 45m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: one clock is a day behind for five minutes, and two nodes report it
+    interval: 1m
+    input_series:
+      - series: 'relevo_clock_offset_seconds{job="relevo", instance="a", node_id="1"}'
+        values: '0x12'
+      - series: 'relevo_clock_offset_seconds{job="relevo", instance="a", node_id="2"}'
+        values: '_ _ -86400x4 stale'
+      - series: 'relevo_clock_offset_seconds{job="relevo", instance="b", node_id="2"}'
+        values: '0 0 -86400x4 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoClockWrong", alertstate="firing"}) or vector(0)
+        eval_time: 1m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoClockWrong", alertstate="firing", node_id="2"}) or vector(0)
+        eval_time: 5m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoClockWrong", alertstate="firing"}) or vector(0)
+        eval_time: 9m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a container is nearly full
     interval: 1m
     input_series:

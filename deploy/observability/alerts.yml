@@ -68,6 +68,17 @@ groups:
             budget for {{ $labels.resource }} is nearly full, and new ones will have to wait.
             `relevo doctor` and the console say how to free it; or raise the heap.{{ end }}
 
+      - alert: RelevoClockWrong
+        expr: max by (job, namespace, node_id) (abs(relevo_clock_offset_seconds)) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of node {{ $labels.node_id }} of {{ $labels.job }} is off by {{ $value | humanizeDuration }}
+          description: >-
+            If a majority of three or more nodes agrees, the cluster uses that time, but tokens and
+            certificates may fail on node {{ $labels.node_id }}. Otherwise each node uses its own.
+            `relevo doctor` says which. Set the clock with NTP; no restart is needed.
+
       - alert: RelevoMemoryNearLimit
         expr: >-
           process_resident_memory_bytes{job=~"relevo.*"} / process_memory_limit_bytes > 0.9

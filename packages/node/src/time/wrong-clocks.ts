@@ -24,7 +24,10 @@ export class WrongClocks {
       () => {
         const offsetsMs = new Map([[ownId, 0]]);
         for (const { nodeId, offsetMs } of this.#current) offsetsMs.set(nodeId, offsetMs);
-        return [...offsetsMs].map(([id, ms]) => ({ labels: { node: `${id}` }, value: ms / 1000 }));
+        return [...offsetsMs].map(([id, ms]) => ({
+          labels: { node_id: `${id}` },
+          value: ms / 1000,
+        }));
       },
     );
   }
