@@ -52,6 +52,9 @@ export interface Head extends PointHead {
 
 export const isWhole = ({ point }: Head): boolean => point.stalePartitions.length === 0;
 
+/** Sorts points by time, and those of one cluster in the order in which they were made, whatever its clocks said. */
+export const orderOf = ({ point, orderMs }: Head): number => Math.max(point.timeMs, orderMs);
+
 export class Catalog {
   readonly #objects: Objects;
 
@@ -128,7 +131,7 @@ export class Catalog {
         }
       });
     }
-    return { heads: heads.sort((a, b) => a.point.timeMs - b.point.timeMs), problems };
+    return { heads: heads.sort((a, b) => orderOf(a) - orderOf(b)), problems };
   }
 
   /**

@@ -54,6 +54,9 @@ export function decideChangeArchive(
   { scope, record, dropsRemoteParts = false }: ChangeArchive,
 ): Decision<Nothing> {
   checkScope(image, scope);
+  // A new count of a point's age must not bring the point back after it has expired.
+  if (record.kind === 'pointChange' && record.countedMs > 0 && !image.points.has(record.id))
+    return { records: [], atomic: true, response: {} };
   const isReset = record.kind === 'archiveChange' && record.generation !== scope?.generation;
   if (!isReset) return { records: [record], atomic: true, response: {} };
   if (!dropsRemoteParts) checkAllLocal(image);

@@ -2,7 +2,8 @@
  * Decides when deleted topics that are kept for undo are purged for good: when their retention
  * ends, when too many are kept, or when a disk fills up. The oldest go first.
  */
-import type { BrokerId } from '@relevo/base/ids';
+import { FutureDates } from '@relevo/base/future-dates';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ClusterLoad } from './cluster-load.ts';
 import { METADATA_VERSION, UNDO_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage, HiddenTopic } from './image.ts';
@@ -36,6 +37,7 @@ export type PurgeCause = 'time' | 'partitions' | 'disk';
 
 export class PurgePolicy {
   readonly #load: ClusterLoad;
+  readonly #futureDates = new FutureDates<Uuid>();
   /**
    * The free disk space that each broker is expected to have after recent purges of deleted topics.
    * Without it, a stale disk report would cause more topics to be purged.
@@ -53,13 +55,16 @@ export class PurgePolicy {
   due(
     image: ClusterImage,
     { periodMs, partitionsMax }: { readonly periodMs: number; readonly partitionsMax: number },
-    now: { readonly wallMs: number; readonly monotonicMs: number },
+    now: { readonly wallMs: number; readonly expiryMs?: number; readonly monotonicMs: number },
   ): ReadonlyMap<HiddenTopic, PurgeCause> {
     const hidden = oldestFirst(image);
     const due = new Map<HiddenTopic, PurgeCause>();
     let partitions = hidden.reduce((sum, topic) => sum + topic.partitions.length, 0);
+    this.#futureDates.keepOnly(image.hiddenTopics);
     for (const topic of hidden) {
-      if (periodMs === 0 || now.wallMs - topic.deletion.deletedMs >= periodMs)
+      const { deletedMs } = topic.deletion;
+      const countedMs = this.#futureDates.countedMs(topic.id, deletedMs, now);
+      if (Math.max((now.expiryMs ?? now.wallMs) - deletedMs, countedMs) >= periodMs)
         due.set(topic, 'time');
       else if (partitions > partitionsMax && topic !== hidden.at(-1)) due.set(topic, 'partitions');
       partitions -= topic.partitions.length;

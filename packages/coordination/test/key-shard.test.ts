@@ -22,3 +22,14 @@ test('a key is kept for its time, also by the next coordinator; a full shard ref
   expect(swap(1_499, 'a', 'late', 'plan')).toBe('done');
   expect(swap(1_500, 'a', 'new plan')).toBe('new plan');
 });
+
+test('a key that is dated in the future holds up no other, and counts from when that is noticed', () => {
+  const shard = new KeyShard({ retentionMs: 1_000, bytesMax: 1_000 });
+  const expiredAt = (ms: number): string[] =>
+    shard.tick({ wallMs: ms, monotonicMs: ms }).records.map(({ key }) => String(Buffer.from(key)));
+  shard.replay({ key: Buffer.from('ahead'), value: Buffer.from('1') }, { timestampMs: 1e9 });
+  shard.replay({ key: Buffer.from('right'), value: Buffer.from('1') }, { timestampMs: 0 });
+  expect(expiredAt(500)).toEqual([]);
+  expect(expiredAt(1_499)).toEqual(['right']);
+  expect(expiredAt(1_500)).toEqual(['ahead', 'right']);
+});

@@ -227,6 +227,7 @@ export class ReplicaParts {
         cleanerMetrics,
         isRecovering,
         isAllowed: () => levelOf(image().features, METADATA_VERSION) >= COMPACTION_LEVEL,
+        leaderWallMs: (each) => (each.leader ? Infinity : this.client.leaderWallMs(each)),
         isComplete: ({ placement }) =>
           placement !== undefined && placement.isr.length === placement.replicas.length,
       },

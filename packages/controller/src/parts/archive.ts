@@ -50,6 +50,8 @@ export interface PointChange {
   readonly kind: 'pointChange';
   readonly id: string;
   readonly timeMs: number;
+  /** If `timeMs` was seen to lie in the future: the time that has been counted since. Else 0. */
+  readonly countedMs: number;
   readonly isRequested: boolean;
   /** Whether the restore point lacks the newest records of partitions that had no working leader. */
   readonly isPartial: boolean;

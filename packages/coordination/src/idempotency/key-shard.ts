@@ -3,6 +3,7 @@
  * time. When full, it refuses new keys, because evicting an old key would allow a duplicate write.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { FutureDates, isFutureDate } from '@relevo/base/future-dates';
 import type { StateSizes } from '@relevo/base/state-budgets';
 import { expiryMsOf, NOTHING } from '../shard.ts';
 import type {
@@ -39,6 +40,7 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
   readonly #options: KeyShardOptions;
   /** The value of each key, with the least recently changed key first. */
   readonly #entries = new Map<string, { readonly value: string; readonly changedMs: number }>();
+  readonly #futureDates = new FutureDates<string>();
   #bytes = 0;
   #sweepMs = 0;
 
@@ -87,11 +89,18 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
 
   tick(now: Now): KeyDecision {
     const expiryMs = expiryMsOf(now);
+    const { retentionMs } = this.#options;
+    this.#futureDates.keepOnly(this.#entries);
     const records: CoordinatorRecord[] = [];
     for (const [key, { changedMs }] of this.#entries) {
-      if (changedMs + this.#options.retentionMs > expiryMs || records.length === EXPIRIES_PER_SWEEP)
-        break;
-      records.push({ key: utf8Encode(key), value: null });
+      if (records.length === EXPIRIES_PER_SWEEP) break;
+      const ageMs = Math.max(
+        expiryMs - changedMs,
+        this.#futureDates.countedMs(key, changedMs, now),
+      );
+      if (ageMs >= retentionMs) records.push({ key: utf8Encode(key), value: null });
+      // The keys that follow are younger, unless this one's date is wrong.
+      else if (!isFutureDate(changedMs, now.wallMs)) break;
     }
     this.#sweepMs = now.monotonicMs + SWEEP_MS;
     return { ...NOTHING, records };

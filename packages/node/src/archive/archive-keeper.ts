@@ -2,7 +2,7 @@
  * The active controller's regular work in the object store: it makes restore points, lets them
  * expire, and collects garbage.
  */
-import { isWhole, unreadablePoint } from '@relevo/archive/catalog';
+import { isWhole, orderOf, unreadablePoint } from '@relevo/archive/catalog';
 import type { Head, PointSummary } from '@relevo/archive/catalog';
 import { collectGarbage } from '@relevo/archive/collection';
 import type { Collected } from '@relevo/archive/collection';
@@ -31,6 +31,7 @@ import type { Task } from './archive-tasks.ts';
 import { makePoint } from './make-point.ts';
 import type { PointWish } from './make-point.ts';
 import { lastWholePoint, partialWarnings } from './partial-points.ts';
+import { PointAges } from './point-ages.ts';
 import { StoreHealth } from './store-health.ts';
 import { StoreHolds } from './store-holds.ts';
 
@@ -52,6 +53,7 @@ export class ArchiveKeeper {
   readonly health: StoreHealth;
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
+  readonly #ages: PointAges;
   readonly #holds: StoreHolds;
   readonly #tasks: ArchiveTasks;
   /**
@@ -66,6 +68,8 @@ export class ArchiveKeeper {
    * crashed before that.
    */
   #published: PointSummary | undefined;
+  /** The `orderOf` that point. */
+  #publishedOrderMs = 0;
   /**
    * The wall-clock time at which this node became responsible for making periodic restore points;
    * undefined while it is not.
@@ -81,7 +85,8 @@ export class ArchiveKeeper {
     this.#deps = deps;
     const { metrics, image, controller } = deps;
     this.health = new StoreHealth(deps);
-    this.#holds = new StoreHolds(deps);
+    this.#ages = new PointAges(deps);
+    this.#holds = new StoreHolds(deps, this.#ages);
     const tasks: Task[] = [
       { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
       {
@@ -96,7 +101,10 @@ export class ArchiveKeeper {
       },
       { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
     ];
-    this.#tasks = new ArchiveTasks([...tasks, ...this.health.tasks, this.#holds.task], deps);
+    this.#tasks = new ArchiveTasks(
+      [...tasks, ...this.health.tasks, this.#holds.task, this.#ages.task],
+      deps,
+    );
     this.#failures = metrics.counter(
       'relevo_backup_failures_total',
       'Attempts at a restore point that have failed.',
@@ -264,8 +272,8 @@ export class ArchiveKeeper {
   }
 
   #expired(): PointChange[] {
-    const { image, expiry, settings } = this.#deps;
-    const points = [...image().points.values()];
+    const { expiry, settings } = this.#deps;
+    const points = this.#ages.points();
     return expiredPoints(points, expiry.nowMs(), settings.current['backup.retention.ms']).filter(
       ({ id }) => !this.#undeletable.has(id),
     );
@@ -320,10 +328,11 @@ export class ArchiveKeeper {
       try {
         await this.#checked();
         await this.#publishLast();
-        const head = await makePoint(this.#deps, { ...wish, allowPartial });
+        const head = await makePoint(this.#deps, { ...wish, allowPartial }, this.#publishedOrderMs);
         if (isWhole(head)) this.#failingSinceMs = undefined;
         await this.#deps.catalog.publish(head);
         this.#published = head.point;
+        this.#publishedOrderMs = orderOf(head);
         return head;
       } catch (error) {
         this.#failingSinceMs ??= nowMs;
@@ -341,6 +350,7 @@ export class ArchiveKeeper {
     const head = await unlessLost(catalog.headAt(last.head));
     if (head !== undefined) await catalog.publishOnce(head);
     this.#published = head?.point ?? unreadablePoint(last.id);
+    this.#publishedOrderMs = head ? orderOf(head) : last.timeMs;
   }
 
   /**

@@ -54,11 +54,13 @@ interface Cut {
 
 /**
  * Makes a restore point (a backup of the cluster), and records it in the metadata log. Returns its
- * description, which the caller must add to the object store's catalog.
+ * description, which the caller must add to the object store's catalog. `afterMs` is the
+ * `orderOf` the point before.
  */
 export async function makePoint(
   deps: ArchiveDeps,
   { isRequested, allowPartial }: PointWish,
+  afterMs: number,
 ): Promise<Head> {
   const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
   const scope = defined(deps.image().archive, 'the archive of a point');
@@ -98,6 +100,7 @@ export async function makePoint(
       ),
       stalePartitions: [...stale.keys()],
     },
+    orderMs: timeMs > afterMs ? 0 : afterMs + 1,
     retentionLimits,
     metadata: object.add(cipher?.encrypt(snapshot) ?? snapshot),
     topics: object.add(PointTopicsCodec.encode({ names })),
@@ -112,6 +115,7 @@ export async function makePoint(
       kind: 'pointChange',
       id,
       timeMs,
+      countedMs: 0,
       isRequested,
       isPartial: stale.size > 0,
       head: extent,

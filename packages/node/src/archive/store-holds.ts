@@ -1,18 +1,22 @@
 /** Lists the reasons why deleted records may stay in the object store for longer than `erasure.deadline.ms`. */
 import { relatedFolders } from '@relevo/archive/folders';
 import { uuid } from '@relevo/base/ids';
+import { pointAgeMs } from '@relevo/controller/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { Task } from './archive-tasks.ts';
+import type { PointAges } from './point-ages.ts';
 import { shortenPauses } from './pointer-edits.ts';
 
 export class StoreHolds {
   readonly task: Task;
   readonly #deps: ArchiveDeps;
+  readonly #ages: PointAges;
   #folders: readonly string[] = [];
   #isCurrent = false;
 
-  constructor(deps: ArchiveDeps) {
+  constructor(deps: ArchiveDeps, ages: PointAges) {
     this.#deps = deps;
+    this.#ages = ages;
     this.task = {
       what: 'review what holds erased records',
       isDue: () => this.#deadlineMs >= 0 && deps.image().archive !== undefined && !this.#isCurrent,
@@ -22,15 +26,15 @@ export class StoreHolds {
 
   get problems(): string[] {
     if (this.#deadlineMs < 0) return [];
-    const { image, clock, settings } = this.#deps;
+    const { clock, settings } = this.#deps;
     const { 'backup.retention.ms': retentionMs, 'archive.gc.interval.ms': graceMs } =
       settings.current;
     const holds = this.#folders.map(
       (folder) =>
         `the folder ${folder} has copies from a restore or a reset, or pins them: see "relevo backup folders"`,
     );
-    const [oldest] = image().points.values();
-    if (oldest !== undefined && clock.wallMs() - oldest.timeMs > retentionMs + graceMs)
+    const [oldest] = this.#ages.points();
+    if (oldest !== undefined && pointAgeMs(oldest, clock.wallMs()) > retentionMs + graceMs)
       holds.push(
         `the point ${oldest.id} cannot expire: make a later whole one with "relevo backup create"`,
       );

@@ -135,7 +135,11 @@ export class TopicDeletions {
       periodMs: this.#periodMs,
       partitionsMax: settings.current['deleted.topic.partitions.max'],
     };
-    const now = { wallMs: expiry.nowMs(), monotonicMs: clock.monotonicMs() };
+    const now = {
+      wallMs: clock.wallMs(),
+      expiryMs: expiry.nowMs(),
+      monotonicMs: clock.monotonicMs(),
+    };
     const due = [...this.#policy.due(image(), limits, now)];
     for (const cause of new Set(due.map(([, why]) => why))) {
       const topics = due.flatMap(([topic, why]) => (why === cause ? [topic] : []));

@@ -54,6 +54,8 @@ export interface CleanerDeps {
   readonly archive: Pick<BrokerArchive, 'readsUpTo' | 'startsInPointer'>;
   /** Whether compaction may run: all brokers must support the offset gaps that it leaves. */
   readonly isAllowed: () => boolean;
+  /** The time of the partition's leader, if it is known. Infinity if this broker's own time decides. */
+  readonly leaderWallMs: (partition: Partition) => number | undefined;
   /** Whether all replicas of the partition are in sync. */
   readonly isComplete: (partition: Partition) => boolean;
   /**
@@ -106,7 +108,7 @@ export class Cleaner implements BackgroundWork {
   dueInMs(partition: Partition): number {
     const { log } = partition;
     if (!log.config.isCompacted) return Infinity;
-    const nowMs = this.#deps.expiry.nowMs();
+    const nowMs = this.#expiryMsOf(partition);
     return this.#dirtOf(partition, nowMs)?.isDue === false ? log.compaction.dueInMs(nowMs) : 0;
   }
 
@@ -137,11 +139,11 @@ export class Cleaner implements BackgroundWork {
   }
 
   #next(): Candidate | undefined {
-    const { table, clock, expiry, cleanerMetrics } = this.#deps;
-    const nowMs = expiry.nowMs();
+    const { table, clock, cleanerMetrics } = this.#deps;
     let next: Candidate | undefined;
     const totals = { uncleanable: 0, uncleanableBytes: 0, delayMs: 0 };
     for (const partition of table.awake()) {
+      const nowMs = this.#expiryMsOf(partition);
       const dirt = this.#dirtOf(partition, nowMs);
       if (dirt === undefined) continue;
       totals.delayMs = Math.max(totals.delayMs, overdueMs(partition.log, dirt, nowMs));
@@ -157,14 +159,21 @@ export class Cleaner implements BackgroundWork {
     return next;
   }
 
+  /** A follower whose clock is ahead goes by its leader's, so that it drops no tombstone early. */
+  #expiryMsOf(partition: Partition): number {
+    const { expiry, leaderWallMs } = this.#deps;
+    return Math.min(expiry.nowMs(), leaderWallMs(partition) ?? Infinity);
+  }
+
   /**
    * Whether compaction may remove tombstones. It must keep them while another replica or the object
    * store may still hold the deleted values without the tombstones, because the deleted keys would
    * live on there.
    */
   #dropsTombstones(partition: Partition): boolean {
-    const { isComplete, archive } = this.#deps;
+    const { isComplete, archive, leaderWallMs } = this.#deps;
     return (
+      leaderWallMs(partition) !== undefined &&
       isComplete(partition) &&
       archive.readsUpTo(partition) === Infinity &&
       !archive.startsInPointer(partition)
@@ -197,7 +206,7 @@ export class Cleaner implements BackgroundWork {
   }
 
   async #compact({ partition, dirt }: Candidate): Promise<void> {
-    const { clock, expiry, random, codecs, cleanerMetrics } = this.#deps;
+    const { clock, random, codecs, cleanerMetrics } = this.#deps;
     const { log } = partition;
     this.#isCompacting = true;
     const startedMs = clock.monotonicMs();
@@ -206,7 +215,7 @@ export class Cleaner implements BackgroundWork {
       secret: random.bytes(SECRET_BYTES),
       mapBytes: this.#options.mapBytes,
       nowMs: clock.wallMs(),
-      expiryMs: expiry.nowMs(),
+      expiryMs: this.#expiryMsOf(partition),
       dropsTombstones: this.#dropsTombstones(partition),
     });
     const pace = new TurnPace(this.#deps, CLEANER_SLICE_MS);

@@ -64,6 +64,8 @@ export class LeaderLink {
   readonly address: string;
   readonly deps: LeaderLinkDeps;
   readonly outbox: FollowerOutbox;
+  /** The time that the leader has last told. Infinity if it is too old to tell it; undefined before its first data. */
+  leaderWallMs: number | undefined;
   readonly #followed = new Map<Partition, FollowedLog>();
   readonly #byHandle = new Map<number, FollowedLog>();
   /** The partitions whose subscription the leader has refused or not answered yet, so that it may need a retry. */
@@ -283,6 +285,8 @@ export class LeaderLink {
   #receive(message: LeaderMessage): void {
     this.#lastMessageMs = this.deps.clock.monotonicMs();
     if (message.hello !== undefined) this.#attempts = 0;
+    if (message.wallMs > 0) this.leaderWallMs = message.wallMs;
+    else if (message.parts.length > 0) this.leaderWallMs = Infinity;
     this.outbox.received(message);
     if (message.pace > 0) {
       this.deps.metrics.moveBytesIn.add(bytesOf(message.parts));

@@ -47,6 +47,12 @@ export class ReplicationClient {
     this.#link(role.leaderId, image)?.follow(partition, role);
   }
 
+  /** The time of a followed partition's leader; see `LeaderLink.leaderWallMs`. */
+  leaderWallMs(partition: Partition): number | undefined {
+    const role = this.#followed.get(partition);
+    return role && this.#links.get(role.leaderId)?.leaderWallMs;
+  }
+
   find(partition: Partition): FollowedLog | undefined {
     const role = this.#followed.get(partition);
     return role && this.#links.get(role.leaderId)?.find(partition);

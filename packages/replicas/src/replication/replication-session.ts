@@ -361,9 +361,19 @@ export class ReplicationSession {
     this.#partBytes += bytes;
   }
 
+  get #wallMs(): number {
+    return Math.floor(this.#deps.clock.wallMs());
+  }
+
   readonly #flush = (): void => {
     if (this.#parts.length === 0 || this.#closed) return;
-    const message = { hello: undefined, parts: this.#parts, pace: this.#pace, awaited: [] };
+    const message = {
+      hello: undefined,
+      parts: this.#parts,
+      pace: this.#pace,
+      awaited: [],
+      wallMs: this.#wallMs,
+    };
     this.#deps.metrics.replicationBytesOut.add(this.#partBytes);
     this.#parts = [];
     this.#partBytes = 0;
@@ -491,7 +501,7 @@ export class ReplicationSession {
 
   readonly #alive = (): void => {
     if (this.#closed) return;
-    if (!this.#sentSinceAlive) this.#deps.stream.send(leaderMessage());
+    if (!this.#sentSinceAlive) this.#deps.stream.send(leaderMessage({ wallMs: this.#wallMs }));
     this.#sentSinceAlive = false;
     this.#aliveTimer = this.#deps.timers.after(ALIVE_INTERVAL_MS, this.#alive);
   };

@@ -108,6 +108,23 @@ test('tombstones go from a topic that nobody writes to', async () => {
   });
 });
 
+test('a follower whose clock is ahead keeps tombstones as long as its leader', async () => {
+  const world = new PartitionWorld();
+  await world.run(async () => {
+    const config = { 'delete.retention.ms': '200000', 'max.compaction.lag.ms': '1000' };
+    const client = await compactedTopic(world, config);
+    await put(client, 'a', '1');
+    await put(client, 'a', null);
+    await put(client, 'b', '1');
+    await world.world.sleep(60_000);
+    world.process(3).clock.wallOffsetMs = 3_600_000;
+    await world.world.sleep(60_000);
+    for (const id of ALL) expect(await valuesOn(world, id)).toEqual(['a= at 1', 'b=1 at 2']);
+    await world.world.sleep(180_000);
+    for (const id of ALL) expect(await valuesOn(world, id)).toEqual(['b=1 at 2']);
+  });
+});
+
 test('a broker that gets a partition back does not bring back keys that were deleted meanwhile', async () => {
   const world = new PartitionWorld();
   await world.run(async () => {

@@ -885,6 +885,10 @@ export interface PointHead {
    * The brokers' defaults of retention, which may come from their files. Empty in points of earlier versions.
    */
   readonly retentionLimits: ReadonlyMap<string, string>;
+  /**
+   * Set if an earlier point of the cluster has a later time, because a clock was wrong. Points are then sorted by this.
+   */
+  readonly orderMs: number;
 }
 
 /** Creates a PointHead. Missing fields get proto3's default. */
@@ -894,6 +898,7 @@ export const pointHead = (init: Partial<PointHead> = {}): PointHead => ({
   topics: init.topics,
   partitions: init.partitions ?? [],
   retentionLimits: init.retentionLimits ?? new Map(),
+  orderMs: init.orderMs ?? 0,
 });
 
 export const PointHeadCodec: MessageCodec<PointHead> = messageCodec(
@@ -913,6 +918,7 @@ function sizePointHead(message: PointHead, encoder: Encoder): number {
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizeExtent(item, encoder));
   for (const [key, value] of message.retentionLimits) size += 1 + mapEntrySize(key, value, encoder);
+  if (message.orderMs !== 0) size += 1 + int64Size(message.orderMs);
   return size;
 }
 
@@ -941,6 +947,10 @@ function writePointHead(message: PointHead, encoder: Encoder): void {
     encoder.byte(42);
     writeMapEntry(key, value, encoder);
   }
+  if (message.orderMs !== 0) {
+    encoder.byte(48);
+    encoder.int64(message.orderMs);
+  }
 }
 
 function readPointHead(decoder: Decoder, end: number): PointHead {
@@ -949,6 +959,7 @@ function readPointHead(decoder: Decoder, end: number): PointHead {
   let topics: Extent | undefined = undefined;
   const partitions: Extent[] = [];
   const retentionLimits = new Map<string, string>();
+  let orderMs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -967,12 +978,15 @@ function readPointHead(decoder: Decoder, end: number): PointHead {
       case 42:
         readMapEntry(decoder, retentionLimits);
         break;
+      case 48:
+        orderMs = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { point, metadata, topics, partitions, retentionLimits };
+  return { point, metadata, topics, partitions, retentionLimits, orderMs };
 }
 
 export interface PointTopics {

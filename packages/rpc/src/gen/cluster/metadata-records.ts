@@ -3860,6 +3860,10 @@ export interface PointChange {
   readonly head: Extent | undefined;
   /** Needs metadata.version 16. */
   readonly isPartial: boolean;
+  /**
+   * For a point that is dated in the future: how long it has been known since that was noticed. Older nodes ignore it.
+   */
+  readonly countedMs: number;
 }
 
 /** Creates a PointChange. Missing fields get proto3's default. */
@@ -3870,6 +3874,7 @@ export const pointChange = (init: Partial<PointChange> = {}): PointChange => ({
   removed: init.removed ?? false,
   head: init.head,
   isPartial: init.isPartial ?? false,
+  countedMs: init.countedMs ?? 0,
 });
 
 export const PointChangeCodec: MessageCodec<PointChange> = messageCodec(
@@ -3887,6 +3892,7 @@ function sizePointChange(message: PointChange, encoder: Encoder): number {
   if (message.head !== undefined)
     size += 1 + encoder.close(encoder.open(), ExtentCodec.size(message.head, encoder));
   if (message.isPartial) size += 1 + 1;
+  if (message.countedMs !== 0) size += 1 + int64Size(message.countedMs);
   return size;
 }
 
@@ -3916,6 +3922,10 @@ function writePointChange(message: PointChange, encoder: Encoder): void {
     encoder.byte(48);
     encoder.bool(message.isPartial);
   }
+  if (message.countedMs !== 0) {
+    encoder.byte(56);
+    encoder.int64(message.countedMs);
+  }
 }
 
 function readPointChange(decoder: Decoder, end: number): PointChange {
@@ -3925,6 +3935,7 @@ function readPointChange(decoder: Decoder, end: number): PointChange {
   let removed: boolean = false;
   let head: Extent | undefined = undefined;
   let isPartial: boolean = false;
+  let countedMs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3946,12 +3957,15 @@ function readPointChange(decoder: Decoder, end: number): PointChange {
       case 48:
         isPartial = decoder.bool();
         break;
+      case 56:
+        countedMs = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, timeMs, isRequested, removed, head, isPartial };
+  return { id, timeMs, isRequested, removed, head, isPartial, countedMs };
 }
 
 export interface PointerChange {

@@ -533,6 +533,8 @@ export interface LeaderMessage {
    * Clients wait until the follower subscribes to these partitions, so it opens their logs next. Older brokers ignore it.
    */
   readonly awaited: readonly PartitionKey[];
+  /** The leader's time, in messages with parts and in keep-alives. 0 from older brokers. */
+  readonly wallMs: number;
 }
 
 /** Creates a LeaderMessage. Missing fields get proto3's default. */
@@ -541,6 +543,7 @@ export const leaderMessage = (init: Partial<LeaderMessage> = {}): LeaderMessage 
   parts: init.parts ?? [],
   pace: init.pace ?? 0,
   awaited: init.awaited ?? [],
+  wallMs: init.wallMs ?? 0,
 });
 
 export const LeaderMessageCodec: MessageCodec<LeaderMessage> = messageCodec(
@@ -558,6 +561,7 @@ function sizeLeaderMessage(message: LeaderMessage, encoder: Encoder): number {
   if (message.pace !== 0) size += 1 + int64Size(message.pace);
   for (const item of message.awaited)
     size += 1 + encoder.close(encoder.open(), sizePartitionKey(item, encoder));
+  if (message.wallMs !== 0) size += 1 + int64Size(message.wallMs);
   return size;
 }
 
@@ -581,6 +585,10 @@ function writeLeaderMessage(message: LeaderMessage, encoder: Encoder): void {
     encoder.nested();
     writePartitionKey(item, encoder);
   }
+  if (message.wallMs !== 0) {
+    encoder.byte(40);
+    encoder.int64(message.wallMs);
+  }
 }
 
 function readLeaderMessage(decoder: Decoder, end: number): LeaderMessage {
@@ -588,6 +596,7 @@ function readLeaderMessage(decoder: Decoder, end: number): LeaderMessage {
   const parts: LeaderPart[] = [];
   let pace: number = 0;
   const awaited: PartitionKey[] = [];
+  let wallMs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -603,12 +612,15 @@ function readLeaderMessage(decoder: Decoder, end: number): LeaderMessage {
       case 34:
         awaited.push(readPartitionKey(decoder, decoder.end()));
         break;
+      case 40:
+        wallMs = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { hello, parts, pace, awaited };
+  return { hello, parts, pace, awaited, wallMs };
 }
 
 export interface LeaderHello {
