@@ -8,6 +8,11 @@ export const TICK_HEADERS = { schedule: 'relevo-schedule', time: 'relevo-schedul
 /** A tick counts as missed when it is more than this late. */
 export const MISSED_AFTER_MS = 60_000;
 
+/** The `problem` of a schedule that has already passed a time that lies in the future. */
+export const WAITS_FOR_CLOCK: string =
+  'it has already run at a later time than the clock shows, and waits so that no tick repeats: ' +
+  'check the clocks; if they are right, remove the schedule and declare it again';
+
 export const CATCH_UPS = ['all', 'latest', 'none'] as const;
 /** Which of a schedule's ticks are still written when they are over a minute late. */
 export type CatchUp = (typeof CATCH_UPS)[number];

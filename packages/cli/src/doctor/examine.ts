@@ -27,6 +27,7 @@ import type {
   NodeDescription,
   TopicMetadata,
 } from '@relevo/rpc/gen/client/metadata';
+import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
 import { dialerWith } from '../security/credentials.ts';
@@ -112,6 +113,9 @@ class Examination {
       const deleted = isControlled
         ? await this.#ask(channel, AdminService.listDeletedTopics, {})
         : {};
+      const schedules = isControlled
+        ? await this.#ask(channel, SchedulesService.listSchedules, { topic: '' })
+        : {};
       const hasRules = service.kind === 'relevo' && service.node.aclMode !== 'off';
       const rights =
         isControlled && hasRules
@@ -131,6 +135,7 @@ class Examination {
         clusterRefusal: cluster.error?.message,
         activity,
         deletedTopics: deleted.answer?.topics,
+        schedules: schedules.answer?.schedules,
         archive,
         mirrors: mirrors.answer?.mirrors,
         mirrorsFailure:

@@ -8,6 +8,7 @@ import type {
 import type { DescribeArchiveResponse } from '@relevo/rpc/gen/client/backups';
 import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
+import type { ScheduleSummary } from '@relevo/rpc/gen/client/schedules';
 import type { MoveActivity } from '../moves/activity.ts';
 
 /** Result of a name lookup. */
@@ -106,6 +107,8 @@ export interface GivenFacts {
   readonly activity?: MoveActivity | undefined;
   /** The deleted topics that can be restored. Undefined if no controller is active or the broker is too old. */
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
+  /** The schedules that the user may see. Undefined if they could not be listed. */
+  readonly schedules?: readonly ScheduleSummary[] | undefined;
   /** The object store's status, fetched at `atMs`. Undefined if no controller is active or the broker is too old. */
   readonly archive?:
     | {

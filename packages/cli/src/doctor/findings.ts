@@ -24,6 +24,7 @@ export type Check =
   | 'moves'
   | 'deleted-topics'
   | 'expiry'
+  | 'schedules'
   | 'archive'
   | 'mirrors'
   | 'listeners'

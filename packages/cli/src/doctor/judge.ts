@@ -10,6 +10,7 @@ import { judgeLoad } from './judge-load.ts';
 import { judgeMirrors } from './judge-mirrors.ts';
 import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
+import { judgeSchedules } from './judge-schedules.ts';
 import { judgeCertificates, judgeDeadLetters, judgeRights } from './judge-security.ts';
 import { judgeAdvertised, judgeGiven, judgeNames } from './judge-addresses.ts';
 import { judgeZones } from './judge-zones.ts';
@@ -30,6 +31,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeMoves(facts),
   ...judgeDeletedTopics(facts),
   ...judgeExpiry(facts),
+  ...judgeSchedules(facts),
   ...judgeArchive(facts),
   ...judgeMirrors(facts),
   ...judgeListeners(facts),

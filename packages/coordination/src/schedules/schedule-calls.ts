@@ -24,6 +24,11 @@ export interface DueTick {
   readonly plannedMs: number;
 }
 
+/** A schedule has a tick to write or, if `waitsUntilMs` is set, has begun to wait for the clock. */
+export interface ScheduleNotice extends ScheduleId {
+  readonly waitsUntilMs?: number;
+}
+
 export interface ScheduleCalls {
   /** Creates or changes a schedule. Returns the planned time of its first unwritten tick. */
   declare: [Declaration & Manager, number];

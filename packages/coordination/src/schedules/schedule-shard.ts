@@ -6,8 +6,10 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
+import { isFutureDate } from '@relevo/base/future-dates';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import type { StateSizes } from '@relevo/base/state-budgets';
+import { MISSED_AFTER_MS, WAITS_FOR_CLOCK } from '@relevo/domain/schedules';
 import { ofType, targetOf } from '../carried/entries.ts';
 import type { Adopter, Adoption } from '../carried/entries.ts';
 import { Table } from '../mqtt/table.ts';
@@ -24,7 +26,7 @@ import type {
   Steps,
 } from '../shard.ts';
 import { mayManage } from './schedule-calls.ts';
-import type { ListedSchedule, Manager, ScheduleCalls } from './schedule-calls.ts';
+import type { ListedSchedule, Manager, ScheduleCalls, ScheduleNotice } from './schedule-calls.ts';
 import {
   begun,
   declared,
@@ -33,7 +35,7 @@ import {
   keyOf,
   nextWantedMs,
 } from './stored-schedule.ts';
-import type { Declaration, NextTime, ScheduleId, StoredSchedule } from './stored-schedule.ts';
+import type { Declaration, NextTime, StoredSchedule } from './stored-schedule.ts';
 
 const SCHEDULES_MAX = 10_000;
 const PER_TOPIC_MAX = 1_000;
@@ -61,14 +63,14 @@ export interface ScheduleShardDeps {
 
 type Call = RequestOf<ScheduleCalls>;
 type Response = ResponseOf<ScheduleCalls>;
-type ScheduleDecision = Decision<Response, ScheduleId>;
+type ScheduleDecision = Decision<Response, ScheduleNotice>;
 type Result = readonly [response?: Response, records?: CoordinatorRecord[]];
 
-export class ScheduleShard implements Shard<Call, Response, ScheduleId>, Adopter {
+export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Adopter {
   readonly #deps: ScheduleShardDeps;
   /** For each schedule with a tick to write: the monotonic time of its next notice. */
   readonly #noticeMs = new Map<string, number>();
-  /** For each schedule whose last attempt to write has failed: the error's message. */
+  /** For each schedule whose last attempt to write has failed, or that waits for the clock: the problem. */
   readonly #errors = new Map<string, string>();
   readonly #table = new Table<StoredSchedule>('schedule', (key, row) => row ?? this.#reset(key));
   #sweepMs = 0;
@@ -157,9 +159,10 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleId>, Adopter
     if (nextMs <= wallMs) return [{ schedule: row, plannedMs: nextMs }];
     this.#noticeMs.delete(keyOf(row));
     this.#sweepMs = Math.min(this.#sweepMs, monotonicMs + nextMs - wallMs);
+    const reachedMs = Math.max(row.reachedMs, Math.floor(wallMs) - MISSED_AFTER_MS - 1);
     return nextMs === row.nextMs
       ? []
-      : [undefined, this.#table.write(keyOf(row), { ...row, nextMs })];
+      : [undefined, this.#table.write(keyOf(row), { ...row, nextMs, reachedMs })];
   }
 
   list(): ListedSchedule[] {
@@ -171,7 +174,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleId>, Adopter
   }
 
   tick({ wallMs, monotonicMs }: Now): ScheduleDecision {
-    const notices: ScheduleId[] = [];
+    const notices: ScheduleNotice[] = [];
     let waitMs = SWEEP_MS;
     for (const [key, row] of this.#table.rows) {
       const { topicId, name } = row;
@@ -180,7 +183,11 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleId>, Adopter
       if (dueMs(row) > wallMs && !isOrphan) {
         waitMs = Math.min(waitMs, dueMs(row) - wallMs);
         // No tick is due, so a tick that has failed was written after all, or dropped as missed.
-        this.#errors.delete(key);
+        if (!isFutureDate(row.reachedMs, wallMs)) this.#errors.delete(key);
+        else if (this.#errors.get(key) !== WAITS_FOR_CLOCK) {
+          this.#errors.set(key, WAITS_FOR_CLOCK);
+          notices.push({ topicId, name, waitsUntilMs: dueMs(row) });
+        }
       } else if (monotonicMs >= (this.#noticeMs.get(key) ?? 0)) {
         this.#noticeMs.set(key, monotonicMs + SWEEP_MS);
         if (isOrphan || this.#obstacle(row) === undefined) notices.push({ topicId, name });

@@ -41,7 +41,7 @@ export interface PendingTick {
 export interface StoredSchedule extends Declaration {
   /** The planned time of the first tick that has not begun. */
   readonly nextMs: number;
-  /** The latest time at which a tick was planned and has begun, or the timing was set. */
+  /** The latest time at which a tick was planned and has begun, ticks were dropped, or the timing was set. */
   readonly reachedMs: number;
   /** Replaced timings that still owe ticks, oldest first, each with the time of its replacement. */
   readonly earlier: readonly { readonly timing: Timing; readonly untilMs: number }[];

@@ -39,7 +39,8 @@ export function createSchedules(
     names: { feature: 'schedules', key: 'service', replicationSetting },
     newShard: () => (shard = new ScheduleShard(rules)),
     lost: () => (shard = undefined),
-    notify: (id) => void writer.writeDue(id),
+    notify: ({ waitsUntilMs, ...id }) =>
+      waitsUntilMs === undefined ? void writer.writeDue(id) : writer.reportWait(id, waitsUntilMs),
   });
   const writer = new TickWriter({ ...deps, coordinator });
   const peers = schedulePeers(coordinator, deps.brokerCalls);

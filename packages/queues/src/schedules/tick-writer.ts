@@ -17,9 +17,14 @@ import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { rackPolicyOf } from '@relevo/controller/racks';
 import { minInSyncOf } from '@relevo/controller/moves';
-import type { DueTick, ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
+import type {
+  DueTick,
+  ScheduleCalls,
+  ScheduleNotice,
+} from '@relevo/coordination/schedules/schedule-calls';
 import { keyOf } from '@relevo/coordination/schedules/stored-schedule';
 import type { PendingTick, ScheduleId } from '@relevo/coordination/schedules/stored-schedule';
+import { WAITS_FOR_CLOCK } from '@relevo/domain/schedules';
 import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
 import type { LogOffsets } from '@relevo/groups/log-offsets';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
@@ -43,7 +48,7 @@ export interface TickWriterDeps extends Pick<Ports, 'clock' | 'logger' | 'metric
   readonly relay: Relay;
   readonly keyedSends: KeyedSends;
   readonly offsets: LogOffsets;
-  readonly coordinator: Coordinators<ScheduleCalls, ScheduleId>;
+  readonly coordinator: Coordinators<ScheduleCalls, ScheduleNotice>;
 }
 
 export class TickWriter {
@@ -79,6 +84,16 @@ export class TickWriter {
     }
     busy.names.delete(name);
     if (busy.names.size === 0) this.#busy.delete(topicId);
+  }
+
+  reportWait({ topicId, name }: ScheduleId, untilMs: number): void {
+    const { logger, image, clock } = this.#deps;
+    logger.warn('a schedule waits for the clock', {
+      topic: image().topicsById.get(uuid(topicId))?.name,
+      schedule: name,
+      waitMs: Math.round(untilMs - clock.wallMs()),
+      why: WAITS_FOR_CLOCK,
+    });
   }
 
   /** Writes one tick. Returns false if none is due. */
