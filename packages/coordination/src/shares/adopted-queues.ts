@@ -15,7 +15,7 @@ import { MOVED_QUEUES, cutsLogs, ofType, targetOf } from '../carried/entries.ts'
 import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord, Steps } from '../shard.ts';
-import { decodePage, encodePage } from './delay-page.ts';
+import { decodePage, encodeDelays, encodePage } from './delay-page.ts';
 import type { JobNotes } from './job-notes.ts';
 import type { StoredWindow } from './share-calls.ts';
 import {
@@ -106,10 +106,13 @@ function* cutOthers(
     else if (cutsLogs(adoption)) {
       ends.set(writer.storeId, end);
       yield cutAt(end, { writerId: ZERO_UUID });
-      const pages = states.pagesOf(state);
-      for (const page of [...pages.numbers()]) {
-        const jobs = decodePage(page, pages.get(page)).filter(({ offset }) => offset < end);
-        yield [pageRecord(writer.storeId, { page, jobs: encodePage(page, jobs) })];
+      for (const page of [...states.pagesOf(state).numbers()]) {
+        const stored = states.pageOf(state, page);
+        const jobs = decodePage(page, stored.jobs, stored.delays).filter(
+          ({ offset }) => offset < end,
+        );
+        const cut = { page, jobs: encodePage(page, jobs), delays: encodeDelays(jobs) };
+        yield [pageRecord(writer.storeId, cut)];
       }
     }
   }

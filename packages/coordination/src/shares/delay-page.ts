@@ -6,6 +6,9 @@
  *     varlong  its due time, minus the previous job's
  *     varint   delivery count
  *     varint   hash of the key, `NO_KEY` or `UNKNOWN_KEY`; a postponed job's hash has `POSTPONED_BIT` added
+ *
+ * The page's `delays` are stored beside it: a varlong for each job, with its `delayMs` or 0. They are
+ * empty if no job has one.
  */
 import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 
@@ -13,6 +16,8 @@ export interface DelayedJob {
   readonly offset: number;
   /** When the job becomes due, in ms since 1970. */
   readonly dueMs: number;
+  /** The length of the back-off or postponement that ends at `dueMs`. Undefined for other delays. */
+  readonly delayMs?: number | undefined;
   readonly deliveryCount: number;
   readonly key: number;
   /** Whether a worker has postponed the job. It is stored only with a key's hash. */
@@ -26,7 +31,10 @@ const POSTPONED_BIT = 2 ** 30;
 export const wasStarted = (job: Pick<DelayedJob, 'deliveryCount' | 'isPostponed'>): boolean =>
   job.deliveryCount > 0 || job.isPostponed === true;
 
-const writer = new ByteWriter();
+export const blocksKey = (job: DelayedJob): boolean => wasStarted(job) && job.key >= 0;
+
+const NO_DELAYS = new Uint8Array(0);
+const [writer, delaysWriter] = [new ByteWriter(), new ByteWriter()];
 
 /** Encodes a chunk of delayed jobs into a shared buffer. The result is valid only until the next call. */
 export function encodePage(page: number, jobs: readonly DelayedJob[]): Uint8Array {
@@ -44,15 +52,29 @@ export function encodePage(page: number, jobs: readonly DelayedJob[]): Uint8Arra
   return writer.written();
 }
 
-export function decodePage(page: number, bytes: Uint8Array): DelayedJob[] {
-  const reader = new ByteReader(bytes);
+/** Encodes the `delays` of a page. The result is valid only until the next call. */
+export function encodeDelays(jobs: readonly DelayedJob[]): Uint8Array {
+  if (jobs.every(({ delayMs }) => delayMs === undefined)) return NO_DELAYS;
+  delaysWriter.reset();
+  for (const { delayMs = 0 } of jobs) delaysWriter.varlong(delayMs);
+  return delaysWriter.written();
+}
+
+export function decodePage(
+  page: number,
+  bytes: Uint8Array,
+  delays: Uint8Array = NO_DELAYS,
+): DelayedJob[] {
+  const [reader, delaysReader] = [new ByteReader(bytes), new ByteReader(delays)];
   const jobs: DelayedJob[] = [];
   let offset = page;
   let dueMs = 0;
   while (reader.remaining > 0) {
     offset += reader.varlong();
     dueMs += reader.varlong();
-    const job = { offset, dueMs, deliveryCount: reader.varint(), key: reader.varint() };
+    const [deliveryCount, key] = [reader.varint(), reader.varint()];
+    const delayMs = delaysReader.remaining > 0 ? delaysReader.varlong() : 0;
+    const job = { offset, dueMs, delayMs: delayMs > 0 ? delayMs : undefined, deliveryCount, key };
     jobs.push(
       job.key < POSTPONED_BIT ? job : { ...job, key: job.key - POSTPONED_BIT, isPostponed: true },
     );

@@ -1,10 +1,12 @@
 /** The delayed jobs of one share partition, stored in encoded chunks (pages) that a heap orders by due time. */
 import { assert } from '@relevo/base/assert';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { decodePage, encodePage, wasStarted } from './delay-page.ts';
+import type { Now } from '../shard.ts';
+import { blocksKey, decodePage, encodeDelays, encodePage } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
+import { FutureBackoffs } from './future-backoffs.ts';
 import { firstIndexWhere } from './offset-ranges.ts';
-import { PageTable } from './page-table.ts';
+import { PageTable, storedPage } from './page-table.ts';
 import type { StoredPage } from './share-calls.ts';
 
 /** The most delayed jobs in one stored chunk (page). A larger page is split. */
@@ -13,6 +15,8 @@ const PAGE_JOBS_MIN = 16;
 
 export class DelayedJobs {
   readonly #pages = new PageTable();
+  readonly #delays = new PageTable();
+  readonly #future = new FutureBackoffs();
   readonly #numbers: number[] = [];
   readonly #times = new DeadlineQueue<number>((page, other) => page < other);
   /** When the failed job of each key hash is retried. It is used to keep jobs in order per key. */
@@ -46,8 +50,8 @@ export class DelayedJobs {
     return this.#retries.get(key);
   }
 
-  load({ page, jobs: bytes }: StoredPage): void {
-    const jobs = decodePage(page, bytes);
+  load({ page, jobs: bytes, delays }: StoredPage): void {
+    const jobs = decodePage(page, bytes, delays ?? undefined);
     for (const job of jobs) this.#added(job);
     this.#store(page, jobs, bytes);
     this.#changed.delete(page);
@@ -77,6 +81,23 @@ export class DelayedJobs {
     this.#removed(job);
     this.#storeShrunk(page, jobs);
     return job;
+  }
+
+  /** When to call `endFutureBackoff`, in monotonic time. */
+  futureDeadlineMs(now: Now): number {
+    return this.#future.nextDeadlineMs(now);
+  }
+
+  /** Makes one job due whose back-off is dated in the future, and has been counted out. Returns whether there was one. */
+  endFutureBackoff(now: Now): boolean {
+    this.#future.notice(() => this.between(0, Infinity), now);
+    const offset = this.#future.takeOver(now.monotonicMs);
+    if (offset === undefined) return false;
+    const [job] = this.between(offset, offset + 1);
+    assert(job !== undefined, 'a counted job is delayed', { offset });
+    this.removeSome(offset, offset + 1);
+    this.add([{ ...job, dueMs: Math.min(job.dueMs, Math.floor(now.wallMs)), delayMs: undefined }]);
+    return true;
   }
 
   /** Removes delayed jobs with offsets in [from, to), one stored chunk per call. Returns how many it removed. */
@@ -110,11 +131,13 @@ export class DelayedJobs {
   takeChanges(): StoredPage[] {
     const pages = [...this.#changed];
     this.#changed.clear();
-    return pages.map((page) => ({ page, jobs: this.#pages.get(page).slice() }));
+    return pages.map((page) => storedPage(page, this.#pages, this.#delays));
   }
 
   #jobsOf(page: number): DelayedJob[] {
-    return this.#pages.has(page) ? decodePage(page, this.#pages.get(page)) : [];
+    return this.#pages.has(page)
+      ? decodePage(page, this.#pages.get(page), this.#delays.get(page))
+      : [];
   }
 
   #indexOf(page: number): number {
@@ -150,6 +173,7 @@ export class DelayedJobs {
     this.#changed.add(page);
     if (!this.#pages.has(page)) this.#numbers.splice(this.#indexOf(page), 0, page);
     this.#pages.set(page, bytes ?? encodePage(page, jobs));
+    this.#delays.set(page, encodeDelays(jobs));
     if (jobs.length > 0) this.#times.set(page, earliestMs(jobs));
     else {
       this.#numbers.splice(this.#indexOf(page), 1);
@@ -159,16 +183,16 @@ export class DelayedJobs {
 
   #added(job: DelayedJob): void {
     this.#count++;
+    this.#future.added(job);
     if (blocksKey(job)) this.#retries.set(job.key, job.dueMs);
   }
 
   #removed(job: DelayedJob): void {
     this.#count--;
+    this.#future.removed(job);
     if (blocksKey(job)) this.#retries.delete(job.key);
   }
 }
-
-const blocksKey = (job: DelayedJob): boolean => wasStarted(job) && job.key >= 0;
 
 const byOffset = (a: DelayedJob, b: DelayedJob): number => a.offset - b.offset;
 

@@ -1,5 +1,6 @@
 /** Makes a queue's jobs available to workers: new records from the log, and delayed jobs that have become due. */
 import { DELIVER_AT_AHEAD_MAX_MS } from '@relevo/domain/queue-headers';
+import type { Now } from '../shard.ts';
 import { wasStarted } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
 import { NO_KEY, UNKNOWN_KEY } from './job-window.ts';
@@ -95,6 +96,12 @@ export function nextAdmissionMs(jobs: UnfinishedJobs, rules: ShareRules): number
   const { due, archiving } = jobs.window.counts;
   const dueMax = rules.isOrderedByKey ? ORDERED_DUE_JOBS_MAX : DUE_JOBS_MAX;
   return due < dueMax && archiving < WAITING_JOBS_MAX ? jobs.delayed.nextDueMs : Infinity;
+}
+
+/** Ends a limited number of back-offs that are dated in the future, and have been counted out. */
+export function endFutureBackoffs(jobs: UnfinishedJobs, now: Now): void {
+  for (let left = DUE_JOBS_MAX; left > 0 && jobs.delayed.endFutureBackoff(now); left--)
+    jobs.changed();
 }
 
 /** Makes a limited number of delayed jobs whose time has come available to workers, earliest first. */

@@ -2,8 +2,17 @@
  * Stores encoded chunks (pages) of delayed jobs in one shared byte array. Each delivery rewrites a
  * page, so one array per page would create more garbage than the jobs themselves take memory.
  */
+import type { StoredPage } from './share-calls.ts';
+
 const LENGTH_BYTES = 2;
 const GROWTH = 1.5;
+
+/** Copies a page out of the tables that hold its jobs and its delays. */
+export const storedPage = (page: number, jobs: PageTable, delays: PageTable): StoredPage => ({
+  page,
+  jobs: jobs.get(page).slice(),
+  ...(delays.has(page) && { delays: delays.get(page).slice() }),
+});
 
 export class PageTable {
   /** The position of each page in `#bytes`, where its length is followed by its content. */
@@ -35,8 +44,7 @@ export class PageTable {
   set(page: number, jobs: Uint8Array): void {
     const at = this.#positions.get(page);
     if (jobs.length === 0) {
-      this.#positions.delete(page);
-      if (this.size === 0) this.#repack(0);
+      if (this.#positions.delete(page) && this.size === 0) this.#repack(0);
     } else if (at !== undefined && jobs.length <= this.get(page).length) {
       write(this.#bytes, at, jobs);
     } else {

@@ -31,6 +31,8 @@ export interface StoredWindow {
 export interface StoredPage {
   readonly page: number;
   readonly jobs: Uint8Array;
+  /** The lengths of the jobs' back-offs. Older brokers drop them. */
+  readonly delays?: Uint8Array | undefined;
 }
 
 /** A batch of dead letters that may be written already. The next leader repeats it as the same idempotent producer. */

@@ -28,6 +28,7 @@ import { choose } from './job-choice.ts';
 import type { Demand } from './job-choice.ts';
 import {
   admitDue,
+  endFutureBackoffs,
   firstUnknownKey,
   nextAdmissionMs,
   postponeBlocked,
@@ -87,6 +88,7 @@ interface Failure {
   readonly type: 'released' | 'abandoned' | 'rejected';
   readonly error: string | undefined;
   readonly dueMs?: number | undefined;
+  readonly delayMs?: number;
 }
 
 export class SharePartition {
@@ -339,6 +341,7 @@ export class SharePartition {
     if (now.monotonicMs >= this.jobs.claimants.waitEndMs) this.jobs.claimants.endWait();
     this.#expireLocks(now);
     this.#dropCancelled();
+    endFutureBackoffs(this.jobs, now);
     if (nextAdmissionMs(this.jobs, this.#rules) > now.wallMs) return;
     admitDue(this.jobs, this.#rules, now.wallMs);
     this.#isExhausted = false;
@@ -347,7 +350,12 @@ export class SharePartition {
   /** When to call `tick`, in monotonic time; Infinity: never. */
   nextDeadlineMs(now: Now): number {
     const dueInMs = nextAdmissionMs(this.jobs, this.#rules) - now.wallMs;
-    return Math.min(this.#nextExpiryMs, this.jobs.claimants.waitEndMs, now.monotonicMs + dueInMs);
+    return Math.min(
+      this.#nextExpiryMs,
+      this.jobs.claimants.waitEndMs,
+      now.monotonicMs + dueInMs,
+      this.jobs.delayed.futureDeadlineMs(now),
+    );
   }
 
   #expireLocks({ monotonicMs }: Now): void {
@@ -387,7 +395,7 @@ export class SharePartition {
       case 'release': {
         const delayMs = Math.ceil(action.delayMs ?? backoffAfter(range.deliveryCount, this.#rules));
         const dueMs = delayMs > 0 ? now.wallMs + delayMs : undefined;
-        return this.#fail(range, { type: 'released', error: action.error, dueMs });
+        return this.#fail(range, { type: 'released', error: action.error, dueMs, delayMs });
       }
       case 'reject':
         return this.#fail(range, { type: 'rejected', error: action.reason });
@@ -401,9 +409,11 @@ export class SharePartition {
       case 'giveBack':
         return this.#giveBack(range);
       case 'postpone': {
-        const dueMs = now.wallMs + Math.ceil(action.delayMs);
+        const delayMs = Math.ceil(action.delayMs);
         const job = {
-          dueMs,
+          dueMs: now.wallMs + delayMs,
+          // Even a postponement without a delay has a beginning, which may be dated wrongly.
+          delayMs: Math.max(1, delayMs),
           deliveryCount: range.deliveryCount - 1,
           key: range.key,
           isPostponed: true,
@@ -449,7 +459,7 @@ export class SharePartition {
     }
   }
 
-  #endAttempt(range: JobRange, { type, dueMs }: Failure): void {
+  #endAttempt(range: JobRange, { type, dueMs, delayMs }: Failure): void {
     const { window, delayed } = this.jobs;
     const { deliveryCount, key } = range;
     // A cancelled job gets neither a retry nor a dead letter. Its range always has only that job.
@@ -462,7 +472,9 @@ export class SharePartition {
       window.change(range, { ...UNLOCKED, state: 'available', wasAbandoned: type === 'abandoned' });
     } else {
       window.remove(range);
-      delayed.add(offsetsOf(range).map((offset) => ({ offset, dueMs, deliveryCount, key })));
+      delayed.add(
+        offsetsOf(range).map((offset) => ({ offset, dueMs, delayMs, deliveryCount, key })),
+      );
     }
     this.#changed();
   }

@@ -162,10 +162,11 @@ export class ShareShard implements Shard<
       case 'write':
         return this.#write(request, now);
       case 'pages': {
-        const pages = this.#states.pagesOf(this.#stateOf(request));
+        const state = this.#stateOf(request);
+        const pages = this.#states.pagesOf(state);
         const rest = [...pages.numbers()].filter((page) => page >= request.fromPage);
         const some = rest.sort((a, b) => a - b).slice(0, PAGES_PER_CALL_MAX);
-        return { response: some.map((page) => ({ page, jobs: pages.get(page).slice() })) };
+        return { response: some.map((page) => this.#states.pageOf(state, page)) };
       }
       case 'check':
         this.#stateOf(request);

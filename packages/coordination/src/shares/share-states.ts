@@ -28,7 +28,7 @@ import type { ShareUpdateValue } from '@relevo/kafka-protocol/gen/share-update-v
 import type { ShareWriterValue } from '@relevo/kafka-protocol/gen/share-writer-value';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import { PageTable } from './page-table.ts';
+import { PageTable, storedPage } from './page-table.ts';
 import type { Claimant, SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
 import { batchesOf, changedBatches, isArchiving, windowOf } from './state-batches.ts';
 
@@ -54,9 +54,12 @@ export interface ShareState extends Readonly<Parts> {
   readonly writer: ShareWriterValue;
 }
 
+const NO_BYTES = new Uint8Array(0);
+
 export class ShareStates {
   readonly #groups = new Map<string, Map<string, Parts>>();
   readonly #pages = new Map<string, PageTable>();
+  readonly #delays = new Map<string, PageTable>();
   #count = 0;
   /** The number of claimants in all share partitions. */
   claimantCount = 0;
@@ -84,6 +87,11 @@ export class ShareStates {
 
   pagesOf({ writer }: { readonly writer: { readonly storeId: string } }): PageTable {
     return this.#pages.get(writer.storeId) ?? new PageTable();
+  }
+
+  pageOf(state: { readonly writer: { readonly storeId: string } }, page: number): StoredPage {
+    const delays = this.#delays.get(state.writer.storeId) ?? new PageTable();
+    return storedPage(page, this.pagesOf(state), delays);
   }
 
   /** Yields tombstones for stored delayed jobs that no share partition refers to any more, as after a reset. */
@@ -126,11 +134,15 @@ export class ShareStates {
 
   #replayPage(record: CoordinatorRecord): void {
     const { storeId, page } = decodeRecordKey(shareDelayPageRecord, record.key);
-    const jobs = valueIn(shareDelayPageRecord, record)?.jobs;
-    const pages = this.#pages.get(storeId) ?? new PageTable();
-    pages.set(page, jobs ?? new Uint8Array(0));
-    if (pages.size === 0) this.#pages.delete(storeId);
-    else this.#pages.set(storeId, pages);
+    const value = valueIn(shareDelayPageRecord, record);
+    const set = (tables: Map<string, PageTable>, bytes: Uint8Array = NO_BYTES): void => {
+      const table = tables.get(storeId) ?? new PageTable();
+      table.set(page, bytes);
+      if (table.size === 0) tables.delete(storeId);
+      else tables.set(storeId, table);
+    };
+    set(this.#pages, value?.jobs);
+    set(this.#delays, value?.delays);
   }
 }
 
@@ -192,8 +204,15 @@ export function windowRecord(
   });
 }
 
-export const pageRecord = (storeId: string, { page, jobs }: StoredPage): CoordinatorRecord =>
-  recordOf(shareDelayPageRecord, { storeId, page }, jobs.length === 0 ? undefined : { jobs });
+export const pageRecord = (
+  storeId: string,
+  { page, jobs, delays }: StoredPage,
+): CoordinatorRecord =>
+  recordOf(
+    shareDelayPageRecord,
+    { storeId, page },
+    jobs.length === 0 ? undefined : { jobs, delays: delays ?? NO_BYTES },
+  );
 
 export const claimantsRecord = (
   key: ShareSnapshotKey,

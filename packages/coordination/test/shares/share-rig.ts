@@ -36,6 +36,8 @@ export class ShareRig {
   readonly compacted = new Map<string, CoordinatorRecord>();
   readonly writes: WriteRequest[] = [];
   nowMs = 1;
+  /** How far the wall clock is ahead. */
+  aheadMs = 0;
   /** 0: the topic was deleted. */
   partitionCount = 1;
   core: SharePartition;
@@ -58,7 +60,7 @@ export class ShareRig {
   }
 
   get now(): Now {
-    return { monotonicMs: this.nowMs, wallMs: this.nowMs };
+    return { monotonicMs: this.nowMs, wallMs: this.nowMs + this.aheadMs };
   }
 
   /** Replaces the coordinator and the leader. What was not stored is lost. */

@@ -154,7 +154,8 @@ function createCoordinators(
 function sizeOf({ kind, request }: RequestOf<ShareCalls>): number {
   if (kind !== 'write') return 0;
   let bytes = request.window.ranges.length * ITEM_BYTES;
-  for (const { jobs } of request.pages) bytes += ITEM_BYTES + jobs.length;
+  for (const { jobs, delays } of request.pages)
+    bytes += ITEM_BYTES + jobs.length + (delays?.length ?? 0);
   for (const { data } of request.events) bytes += ITEM_BYTES + (data?.length ?? 0);
   return bytes;
 }

@@ -46,7 +46,7 @@ const state = {
     object({ ...ADDRESS, producerId: number, sequence: number, offsets: array(number) }),
   ),
 };
-const pages = array(object({ page: number, jobs: bytes }));
+const pages = array(object({ page: number, jobs: bytes, delays: optional(bytes) }));
 const event = object({
   type: oneOf('accepted', 'done', 'error', 'failed', 'progress', 'rejected'),
   cancellation: optional(oneOf('cancelled', 'cancelling')),
