@@ -20,7 +20,56 @@ const TRANSPORT = ['packages/runtime/src/grpc-', 'packages/node/src/peers/'];
 const POINTS = '--records 6000 --faults 10 --points 3';
 const SCALE = '--scale --mib 64 --partitions 12 --rate 60 --client';
 
+/** The heavy ones stand first, because light ones would overtake them until the time is up. */
 export const DATA: readonly Job[] = [
+  // A restore point needs an answer from every broker within half a second.
+  chaos('archive', [110, 'all'], `--archive ${POINTS}`, {
+    guardsData,
+    about: [...ARCHIVE, 'test/faults/chaos/archive'],
+    needs: ['micromamba'],
+  }),
+  tests('long-archive', [295, 1], 'long test/cluster/{archive/s3,backup/}', {
+    guardsData,
+    about: [...ARCHIVE, 'packages/cli/src/commands/backup'],
+    needs: ['micromamba'],
+  }),
+
+  chaos('scale', [340, 1.5], `${SCALE} sdk`, {
+    guardsData,
+    about: [...MOVES, 'test/faults/chaos/{scale,move-kills}'],
+    whyLong: 'It replaces all three brokers twice, without and with kills.',
+  }),
+  tests('long-membership', [150, 0.6], 'long test/cluster/membership/', {
+    guardsData,
+    about: [...MOVES, 'packages/node/src/{controller/voter-changes,lifecycle/retirement}'],
+  }),
+
+  chaos('mirror', [475, 1.3], '--mirror', {
+    guardsData,
+    about: ['packages/{mirrors/src,server/src/mirrors}/', 'test/faults/chaos/{mirror,shop}'],
+    needs: ['java'],
+    whyLong: 'It is one move between two clusters, and each step builds on the last.',
+  }),
+
+  containers(
+    'network',
+    [220, 1.2],
+    [
+      'cut-off-leader,cut-off-follower,cut-off-controller',
+      'leader-hears-nobody,leader-is-not-heard',
+      'lossy-leader,narrow-leader,slow-leader',
+    ],
+    { guardsData, about: TRANSPORT, needs: ['go'] },
+  ),
+  tests('long-outages', [180, 0.4], 'long test/cluster/outages/{ailing,no-quorum,outage,waiting}', {
+    guardsData,
+    about: [...TRANSPORT, 'packages/{node/src/lifecycle,client-connection/src}/'],
+  }),
+  tests('long-slow-links', [180, 0.3], 'long test/cluster/outages/{narrow-link,slow}', {
+    guardsData,
+    about: TRANSPORT,
+  }),
+
   tests('long-stored-data', [260, 0.6], 'long test/cluster/upgrades/upgrade.', {
     guardsData,
     about: STORED_FORMATS,
@@ -43,53 +92,6 @@ export const DATA: readonly Job[] = [
   disks('disks-degraded', [90, 0.6], '--only degraded-power-cuts --cuts 4', {
     guardsData,
     about: ['test/faults/disks/', 'packages/runtime/src/disk'],
-  }),
-
-  tests('long-archive', [295, 1], 'long test/cluster/{archive/s3,backup/}', {
-    guardsData,
-    about: [...ARCHIVE, 'packages/cli/src/commands/backup'],
-    needs: ['micromamba'],
-  }),
-  // A restore point needs an answer from every broker within half a second.
-  chaos('archive', [110, 'all'], `--archive ${POINTS}`, {
-    guardsData,
-    about: [...ARCHIVE, 'test/faults/chaos/archive'],
-    needs: ['micromamba'],
-  }),
-  chaos('mirror', [475, 1.3], '--mirror', {
-    guardsData,
-    about: ['packages/{mirrors/src,server/src/mirrors}/', 'test/faults/chaos/{mirror,shop}'],
-    needs: ['java'],
-    whyLong: 'It is one move between two clusters, and each step builds on the last.',
-  }),
-
-  chaos('scale', [340, 1.5], `${SCALE} sdk`, {
-    guardsData,
-    about: [...MOVES, 'test/faults/chaos/{scale,move-kills}'],
-    whyLong: 'It replaces all three brokers twice, without and with kills.',
-  }),
-  tests('long-membership', [150, 0.6], 'long test/cluster/membership/', {
-    guardsData,
-    about: [...MOVES, 'packages/node/src/{controller/voter-changes,lifecycle/retirement}'],
-  }),
-
-  containers(
-    'network',
-    [220, 1.2],
-    [
-      'cut-off-leader,cut-off-follower,cut-off-controller',
-      'leader-hears-nobody,leader-is-not-heard',
-      'lossy-leader,narrow-leader,slow-leader',
-    ],
-    { guardsData, about: TRANSPORT, needs: ['go'] },
-  ),
-  tests('long-outages', [180, 0.4], 'long test/cluster/outages/{ailing,no-quorum,outage,waiting}', {
-    guardsData,
-    about: [...TRANSPORT, 'packages/{node/src/lifecycle,client-connection/src}/'],
-  }),
-  tests('long-slow-links', [180, 0.3], 'long test/cluster/outages/{narrow-link,slow}', {
-    guardsData,
-    about: TRANSPORT,
   }),
 ];
 
