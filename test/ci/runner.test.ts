@@ -152,12 +152,18 @@ test('the hour always runs the gate and then its other jobs, and says how long b
   expect(hour.output).toMatch(/on \w{9}, the gate took 2\.\d min, and the hour took 2\.\d min/);
 });
 
-test('no other job of the hour runs beside the gate', async () => {
+test('no other job of the hour starts beside the gate', async () => {
   const table = [
-    job('a', 'sleep 0.2; touch ../gate-ended', { inGate: true, inHour: true }),
-    job('b', 'test -e ../gate-ended', { inHour: true }),
+    job('a', 'true', { inGate: true, inHour: true }),
+    job('b', 'true', { inHour: true, needs: ['the end of the gate'] }),
   ];
-  expect((await run('hour', table, { cores: 2 })).code).toBe(0);
+  const history = new History(join(home, 'history.jsonl'));
+  const provide: Setup['provide'] = async (need) =>
+    history.latest('a') === undefined ? { missing: need } : { env: {} };
+  expect(await run('hour', table, { cores: 2, provide })).toMatchObject({
+    code: 0,
+    started: 'a b',
+  });
 });
 
 test('the hour proves nothing if a job leaves something out, or if files change', async () => {
