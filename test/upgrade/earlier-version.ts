@@ -23,7 +23,7 @@ export const PREVIOUS_COMMIT: string = readFileSync(
 /** The latest release with a lower metadata.version. Only an upgrade from there raises the level, and closes the way back. */
 export const LOWER_LEVEL_COMMIT = 'c851b99b48838982267834c1a6b488fc7d0e25cb';
 
-const NOT_NEEDED: ReadonlySet<string> = new Set(['console', 'examples', 'simulation']);
+const NOT_NEEDED: ReadonlySet<string> = new Set(['README.md', 'console', 'examples', 'simulation']);
 const RELATIVE_IMPORT = /((?:from |import[ (])"\.[^"]*)\.ts"/g;
 
 /** A shallow clone may lack it. */
