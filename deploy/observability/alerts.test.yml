@@ -132,6 +132,24 @@ tests:
         eval_time: 13m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: a broker is near its limit of open files
+    interval: 1m
+    input_series:
+      - { series: 'process_open_fds{job="relevo", instance="a"}', values: '100 890x10 100x5' }
+      - { series: 'process_max_fds{job="relevo", instance="a"}', values: '1024x20' }
+      - { series: 'process_open_fds{job="relevo", instance="b"}', values: '890x20' }
+      - { series: 'process_max_fds{job="relevo", instance="b"}', values: '0x20' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoOpenFilesNearLimit", alertstate="firing"}) or vector(0)
+        eval_time: 2m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoOpenFilesNearLimit", alertstate="firing"}) or vector(0)
+        eval_time: 5m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoOpenFilesNearLimit", alertstate="firing"}) or vector(0)
+        eval_time: 13m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: clients overload a broker's thread
     interval: 1m
     input_series:

@@ -193,6 +193,8 @@ export interface Disk {
   capacityBytes(path: string): number;
   /** Locks the directory for this process until `release`. Throws LOCKED if another one has it. */
   lock(directory: string): { release(): void };
+  /** Takes a file descriptor that serves no file, to give it up when they run out. Throws a DiskError. */
+  holdDescriptor?(): { release(): void };
 }
 
 // ----------------------------------------------------------------------------------------- Transport

@@ -43,7 +43,7 @@ describe('the owner of a data directory', () => {
     expect([directory.clusterId, directory.directoryId]).toEqual(['one', DIRECTORY_ID]);
     disk.crash();
     expect(text(disk, 'meta.properties')).toBe(
-      `version=2\ncluster.id=one\nnode.id=1\ndirectory.id=${DIRECTORY_ID}\n`,
+      `version=2\ncluster.id=one\nnode.id=1\ndirectory.id=${DIRECTORY_ID}\nfailures.version=2\n`,
     );
     const again = open(disk, { clusterId: undefined, newDirectoryId: () => OTHER_TOPIC_ID });
     expect([again.clusterId, again.directoryId]).toEqual(['one', DIRECTORY_ID]);
@@ -79,6 +79,7 @@ describe('the owner of a data directory', () => {
     const content = `#\n#Fri Nov 20\nnode.id = 7\ndirectory.id=${DIRECTORY_ID}\nversion=1\ncluster.id=x\n`;
     disk.port().open('/data/meta.properties', 'create').write(utf8Encode(content), 0);
     expect(readMetaProperties(disk.port(), '/data')).toEqual({
+      hasDoubtfulFailures: true,
       clusterId: 'x',
       nodeId: 7,
       directoryId: DIRECTORY_ID,

@@ -20,7 +20,7 @@ import {
   replaceFileNow,
   replaceFileOffLoop,
 } from '@relevo/log/files/checkpoint-file';
-import { LogError } from '@relevo/log/files/log-error';
+import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
 import {
   decodeConfiguration,
   decodeMembers,
@@ -86,7 +86,7 @@ export function isReadable(read: () => unknown): boolean {
   try {
     return read() !== undefined;
   } catch (error) {
-    if (error instanceof DiskError && error.lacksDescriptors) throw error;
+    if (lacksDescriptors(error)) throw error;
     const kinds = [LogError, DiskError, RangeError, SyntaxError, BytesError];
     if (kinds.some((kind) => error instanceof kind)) return false;
     throw error;

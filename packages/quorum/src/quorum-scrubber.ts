@@ -8,12 +8,12 @@
  * If the node crashes before the repair, the damage is handled at startup (`voter-directory.ts`).
  */
 import { messageOf } from '@relevo/base/errors';
-import { DiskError } from '@relevo/base/ports';
 import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
 import { isFull } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumScrubOptions } from './quorum-types.ts';
 import type { Snapshots } from './snapshots.ts';
+import { lacksDescriptors } from '@relevo/log/files/log-error';
 
 const PIECE_BYTES = 128 * 1024;
 /** How often to check whether a snapshot has made a damaged Raft log segment obsolete, so that it can be deleted. */
@@ -66,7 +66,7 @@ export class QuorumScrubber {
         await this.#readLog();
         await this.#dropDamaged();
       } catch (error) {
-        if (error instanceof DiskError && error.lacksDescriptors) {
+        if (lacksDescriptors(error)) {
           logger.warn('skipped a scrub of the quorum: raise the limit of open files', {});
           continue;
         }

@@ -17,10 +17,10 @@ import { replaceFileNow } from '@relevo/log/files/checkpoint-file';
 import { TEMPORARY_SUFFIX } from '@relevo/log/files/file-names';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { LogConfig } from '@relevo/log/files/log-config';
-import { LogError } from '@relevo/log/files/log-error';
+import { LogError, kindOf, lacksDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLogDeps } from '@relevo/log/segment/log-types';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
-import { readHintSteps, runInSlices } from '@relevo/log/files/steps';
+import { readHintSteps, runInSlices, runNow } from '@relevo/log/files/steps';
 import { validateEntry, validateTerm } from '@relevo/raft/message-check';
 import type { Entry, Snapshot } from '@relevo/raft/messages';
 import type { EntryId } from '@relevo/raft/raft-log';
@@ -45,6 +45,8 @@ import {
   writeStateNow,
 } from './quorum-files.ts';
 import type { FoundState, StateOwner, VoterIdentity } from './quorum-files.ts';
+import { hasSpares, patiently } from '@relevo/log/files/descriptor-reserve';
+import { refreshFiles } from '@relevo/log/recovery/refresh';
 
 const MIB = 2 ** 20;
 const READ_BYTES = 4 * MIB;
@@ -76,6 +78,8 @@ export interface QuorumStorageOptions extends StateOwner {
   readonly beforePromise?: () => void;
   /** Opens the log with whatever is readable, even if durable entries are missing. Default: false. */
   readonly acceptLoss?: boolean;
+  /** Whether a noted write failure may have been a failed open; see `doubtful-failures.ts` in the log. */
+  readonly hasDoubtfulFailures?: boolean | undefined;
 }
 
 /** The initial state of the Raft core. */
@@ -116,9 +120,8 @@ export class QuorumStorage {
       return await openStorage(options, deps);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
-      const kind = error.code === 'FULL' ? 'diskFull' : 'offline';
       const message = `cannot open the metadata log in ${options.directory}: ${error.message}`;
-      throw new LogError(kind, message, { cause: error });
+      throw new LogError(kindOf(error), message, { cause: error });
     }
   }
 
@@ -188,7 +191,7 @@ export class QuorumStorage {
   }
 
   #repairMark(): void {
-    if (!this.#isMarkDamaged || this.#isWriting) return;
+    if (!this.#isMarkDamaged || this.#isWriting || !hasSpares(this.#deps.disk)) return;
     const old = this.#durable;
     this.#durable = DurableMark.make(this.#deps, this.#options.directory, old.mark);
     this.#isMarkDamaged = false;
@@ -206,7 +209,7 @@ export class QuorumStorage {
 
   /**
    * Writes and fsyncs the Raft core's output (`Ready` objects), in order. Calls must not overlap.
-   * If the disk was full, the same call may be retried. Any other failure is final, and is recorded
+   * If the disk was full or too many files were open, the same call may be retried. Any other failure is final, and is recorded
    * on disk so that the next startup treats the files as damaged.
    */
   async write(readies: readonly Ready[]): Promise<void> {
@@ -216,7 +219,7 @@ export class QuorumStorage {
       this.#isWriting = false;
       this.#repairMark();
     } catch (error) {
-      if (!isFull(error)) await this.#noteFailure();
+      if (!isFull(error) && !lacksDescriptors(error)) await this.#noteFailure();
       throw error;
     }
   }
@@ -303,7 +306,7 @@ export class QuorumStorage {
     const { disk } = this.#deps;
     await writeCheckpoint(this.#deps, directory, snapshot);
     const name = checkpointName(snapshot.index, snapshot.term);
-    for (const other of checkpointNames(disk, directory)) {
+    for (const other of await patiently(disk, async () => checkpointNames(disk, directory))) {
       if (other < name) disk.remove(`${directory}/${other}`);
     }
     if (snapshot.index > this.snapshotIndex) this.#snapshot = snapshot;
@@ -312,6 +315,7 @@ export class QuorumStorage {
   /** Removes the segments that a durable snapshot up to `index` covers completely. */
   trim(index: LogIndex): void {
     if (this.#log.state !== 'online' || index + 1 > this.#log.logEndOffset) return;
+    if (!hasSpares(this.#deps.disk)) return;
     // Move the log start offset only to a segment boundary. The background check for damage skips
     // entries below the log start, but a restart reads whole segments and would fail on damage
     // there.
@@ -345,7 +349,7 @@ async function openStorage(
   }
   const found = readState(deps, { owner: options, directory }) ?? makeState(options, deps);
   const acceptLoss = options.acceptLoss === true;
-  const mark = found.isOld || acceptLoss ? undefined : markOf(directory, deps);
+  const mark = found.isOld || acceptLoss ? undefined : markOf(options, deps);
   const snapshot = readNewestCheckpoint(deps, directory);
   const problem = validateTerm(found.hardState.term);
   if (problem !== undefined) throw damaged(directory, problem);
@@ -368,7 +372,8 @@ async function openStorage(
     const hardState = acceptLoss ? lowered(found.hardState, last) : found.hardState;
     const identity = found.isOld ? ofOldCluster(found, options) : found.identity;
     // Update `durable-mark` if it does not name the last entry, as after a crash during a write.
-    const isCurrent = mark !== undefined && mark.index === last.index && mark.term === last.term;
+    const isCurrent =
+      mark?.failed === false && mark.index === last.index && mark.term === last.term;
     const durable = isCurrent
       ? DurableMark.reopen(deps, directory, mark)
       : DurableMark.make(deps, directory, { ...NO_MARK, ...idOf(last) });
@@ -450,7 +455,8 @@ function ofOldCluster(
   return { ...identity, founding: { members, agreed: true } };
 }
 
-function markOf(directory: string, deps: QuorumStorageDeps): WrittenMark {
+function markOf(options: QuorumStorageOptions, deps: QuorumStorageDeps): WrittenMark {
+  const { directory, hasDoubtfulFailures = false } = options;
   let mark: WrittenMark | undefined;
   try {
     mark = readMark(deps, directory);
@@ -459,7 +465,9 @@ function markOf(directory: string, deps: QuorumStorageDeps): WrittenMark {
     throw damaged(directory, error.message, error);
   }
   if (mark === undefined) throw damaged(directory, 'durable-mark is missing');
-  if (mark.failed) {
+  // The mark names the last durable entry, so the log is still refused if it lacks any.
+  if (mark.failed && hasDoubtfulFailures) runNow(refreshFiles(deps.disk, directory));
+  else if (mark.failed) {
     throw damaged(directory, 'a write or sync failed, so some of its data may not be on the disk');
   }
   return mark;

@@ -78,6 +78,8 @@ export interface RaftDriverOptions {
    * files are missing, the node then rejoins that cluster instead of creating one. Default: false.
    */
   readonly hasPartitions?: boolean;
+  /** Whether a noted write failure may have been a failed open; see `doubtful-failures.ts` in the log. */
+  readonly hasDoubtfulFailures?: boolean | undefined;
   /**
    * A follower waits between this and twice this for its leader before it starts an election.
    * Default: 500.

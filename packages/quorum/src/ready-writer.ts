@@ -1,13 +1,14 @@
 /**
  * Writes the Raft core's output (`Ready` objects) to disk, asynchronously and in order. Those that
- * arrive during a write are batched into the next write. Retries if the disk is full; after any
- * other failure it accepts nothing more (invariant L3).
+ * arrive during a write are batched into the next write. Retries if the disk is full or too
+ * many files are open; after any other failure it accepts nothing more (invariant L3).
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { Ready } from '@relevo/raft/ready';
 import { isFull } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
+import { lacksDescriptors } from '@relevo/log/files/log-error';
 
 const FULL_RETRY_MS = 500;
 
@@ -89,16 +90,17 @@ export class ReadyWriter {
   }
 
   #failed(error: unknown, readies: readonly Ready[]): void {
-    if (!isFull(error) || this.#stopped) {
+    if (!(isFull(error) || lacksDescriptors(error)) || this.#stopped) {
       this.#stopped = true;
       this.#nowIdle();
       this.#events.onFailure(error);
       return;
     }
-    this.#deps.logger.error('the disk is full: cannot write the metadata log; free some space', {
-      error: messageOf(error),
-      retryInMs: FULL_RETRY_MS,
-    });
+    if (isFull(error))
+      this.#deps.logger.error('the disk is full: cannot write the metadata log; free some space', {
+        error: messageOf(error),
+        retryInMs: FULL_RETRY_MS,
+      });
     this.#queue.unshift(...readies);
     this.#retry = this.#deps.timers.after(FULL_RETRY_MS, () => {
       this.#retry = undefined;

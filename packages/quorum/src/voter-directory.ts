@@ -32,12 +32,13 @@ import {
   replaceFileNow,
 } from '@relevo/log/files/checkpoint-file';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { LogError } from '@relevo/log/files/log-error';
+import { LogError, isUnreadable, kindOf } from '@relevo/log/files/log-error';
 import type { Member } from '@relevo/raft/configuration';
-import { STATE_FILE, damaged, isFull } from './quorum-files.ts';
+import { STATE_FILE, damaged } from './quorum-files.ts';
 import type { VoterIdentity } from './quorum-files.ts';
 import { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
+import { patiently, hasSpares } from '@relevo/log/files/descriptor-reserve';
 
 const VOTER_FILE = 'quorum-voter';
 /** These files count the voter's restarts, to detect a restored backup. There are two, in case one is damaged. */
@@ -64,6 +65,8 @@ export interface VoterDirectoryOptions {
   readonly acceptLoss: boolean;
   /** The data directory has partitions, so the node has been part of a cluster. */
   readonly hasPartitions: boolean;
+  /** Whether a noted write failure may have been a failed open; see `doubtful-failures.ts` in the log. */
+  readonly hasDoubtfulFailures?: boolean | undefined;
   /** The id that was generated for the current run of the node's process. */
   readonly incarnation: string | undefined;
 }
@@ -75,7 +78,7 @@ export interface OpenedVoter {
 
 /** The files are damaged, or the disk cannot read them. */
 const isLost = ({ kind, cause }: LogError): boolean =>
-  kind === 'corrupt' || (cause instanceof DiskError && cause.code === 'IO');
+  kind === 'corrupt' || (isUnreadable(cause) && cause.code === 'IO');
 
 export class VoterDirectory {
   readonly #options: VoterDirectoryOptions;
@@ -101,7 +104,11 @@ export class VoterDirectory {
    * damaged, `foreign` if the directory belongs to another node, `offline` or `diskFull` if the
    * disk fails.
    */
-  async open(): Promise<OpenedVoter> {
+  open(): Promise<OpenedVoter> {
+    return patiently(this.#deps.disk, () => this.#openOrReplace());
+  }
+
+  async #openOrReplace(): Promise<OpenedVoter> {
     try {
       return await this.openIntact();
     } catch (error) {
@@ -221,6 +228,7 @@ export class VoterDirectory {
   removeSetAside(): void {
     const { disk, logger } = this.#deps;
     const { root } = this.#options;
+    if (!hasSpares(disk)) return;
     for (const { name, directory } of disk.list(root)) {
       if (!directory || !name.startsWith(SET_ASIDE)) continue;
       disk.removeTree(`${root}/${name}`);
@@ -243,7 +251,11 @@ export class VoterDirectory {
     const directory = this.#directory;
     const whose = { clusterId, nodeId, directory, newIdentity, configured, acceptLoss };
     const opened = await QuorumStorage.open(
-      { ...whose, beforePromise: () => this.note() },
+      {
+        ...whose,
+        hasDoubtfulFailures: this.#options.hasDoubtfulFailures,
+        beforePromise: () => this.note(),
+      },
       this.#deps,
     );
     const { incarnation } = this.#options;
@@ -257,7 +269,7 @@ export class VoterDirectory {
     } catch (error) {
       await opened.storage.close();
       if (!(error instanceof DiskError)) throw error;
-      const kind = isFull(error) ? 'diskFull' : 'offline';
+      const kind = kindOf(error);
       const message = `cannot record the start of the voter in ${directory}: ${error.message}`;
       throw new LogError(kind, message, { cause: error });
     }

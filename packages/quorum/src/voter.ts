@@ -32,6 +32,8 @@ export interface VoterOptions {
   readonly forceNewCluster?: boolean;
   /** True if the data directory has partitions, so that the node has been part of a cluster. */
   readonly hasPartitions?: boolean;
+  /** Whether a noted write failure may have been a failed open; see `doubtful-failures.ts` in the log. */
+  readonly hasDoubtfulFailures?: boolean | undefined;
   readonly isSole: boolean;
   readonly incarnations?: readonly string[];
 }
@@ -63,6 +65,7 @@ export async function openVoter(
       isSole: options.isSole,
       acceptLoss: options.forceNewCluster ?? false,
       hasPartitions: options.hasPartitions ?? false,
+      hasDoubtfulFailures: options.hasDoubtfulFailures,
       incarnation: options.incarnations?.at(-1),
     },
     deps,

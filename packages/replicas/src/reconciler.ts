@@ -40,7 +40,7 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogConfig } from '@relevo/log/files/log-config';
-import { LogError } from '@relevo/log/files/log-error';
+import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { StoreLoads } from './archive/store-loads.ts';
 import { Partition } from './partition.ts';
@@ -62,7 +62,7 @@ const TURN_MS = 10;
 const PARTITIONS_PER_TURN = 500;
 /** Delay before creating a log again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
-/** The delay before retrying a failed attempt to verify the files of an idle log. */
+/** The delay before retrying a failed attempt to verify the files of an idle log, or to open a file. */
 const CHECK_RETRY_MS = 1_000;
 /**
  * How often the reconciler checks whether the cluster metadata shows this broker's current
@@ -284,6 +284,10 @@ export class Reconciler {
     this.#deps.timers.soon(this.#work);
   }
 
+  #addLater(topicId: Uuid, partition: number): void {
+    this.#deps.timers.after(CHECK_RETRY_MS, () => this.#add(topicId, partition));
+  }
+
   readonly #work = (): void => {
     this.#scheduled = false;
     const { clock } = this.#deps;
@@ -314,6 +318,7 @@ export class Reconciler {
       this.#reconcile(key);
     } catch (error) {
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+      if (lacksDescriptors(error)) return this.#addLater(key.topicId, key.partition);
       const partition = this.#deps.table.find(key.topicId, key.partition);
       partition?.fail(error.message, isDamage(error));
     }
@@ -436,6 +441,7 @@ export class Reconciler {
     const { logger } = this.#deps;
     const { topicId, number, name } = partition;
     if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+    if (lacksDescriptors(error)) return this.#addLater(topicId, number);
     if (error instanceof LogError && error.kind === 'diskFull') {
       if (!this.#waitingForSpace.has(name)) {
         logger.error('no disk space to create or recover a log', {

@@ -10,7 +10,7 @@ import type { Ports, Route } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { GroupCommit } from '@relevo/log/files/group-commit';
-import { LogError } from '@relevo/log/files/log-error';
+import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { PartitionTable } from './partition-table.ts';
 import type { Partition } from './partition.ts';
@@ -73,8 +73,8 @@ export class Rewinds {
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
       if (!partition.isOpen || log.state === 'closed') return;
       const isFull = error instanceof LogError ? error.kind === 'diskFull' : error.code === 'FULL';
-      if (!isFull) return partition.fail(error.message, true);
-      logger.warn('no disk space to rewind a log; will retry', { partition: name });
+      if (!isFull && !lacksDescriptors(error)) return partition.fail(error.message, true);
+      if (isFull) logger.warn('no disk space to rewind a log; will retry', { partition: name });
       await sleep(timers, DISK_FULL_RETRY_MS);
     }
   }

@@ -12,7 +12,7 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { LogError } from '@relevo/log/files/log-error';
+import { LogError, isShortage } from '@relevo/log/files/log-error';
 import { JournalRound } from '@relevo/log/journal/journal-round';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { ClientLatency } from '@relevo/replication/client-latency';
@@ -135,7 +135,7 @@ export class SyncRounds {
     // The partition may have got a new log meanwhile, whose request for a sync was ignored.
     if (!partition.isOpen || partition.log !== log) return this.request(partition);
     if (log.state === 'closed') return;
-    if (error instanceof LogError && error.kind === 'diskFull') partition.syncRefused(error);
+    if (error instanceof LogError && isShortage(error)) partition.syncRefused(error);
     else partition.fail(messageOf(error));
   }
 }

@@ -3,6 +3,7 @@
  * connections. Calls between cluster nodes are not limited.
  */
 import { RpcError } from '@relevo/base/ports';
+import type { DescriptorBudget } from './descriptor-budget.ts';
 
 export interface ClientLimits {
   /** Connections on all listeners together, 1 or more. Default: 10,000. */
@@ -43,6 +44,7 @@ const UNKNOWN_MAX = 1_000;
 export class ConnectionLimiter {
   readonly #limits: ClientLimits;
   readonly #onRefused: (why: string) => void;
+  readonly #descriptors: DescriptorBudget | undefined;
   /** The open connections by the peer's address and port, least recently used first. */
   readonly #connections: Map<string, Open> = new Map();
   #clientCalls = 0;
@@ -52,7 +54,9 @@ export class ConnectionLimiter {
   constructor(
     limits: ClientLimits = CLIENT_LIMITS,
     onRefused: (why: string) => void = () => undefined,
+    descriptors?: DescriptorBudget,
   ) {
+    this.#descriptors = descriptors;
     this.#limits = limits;
     this.#onRefused = onRefused;
   }
@@ -90,13 +94,20 @@ export class ConnectionLimiter {
   used(peer: string): boolean {
     const from = this.#connections.get(peer);
     if (from === undefined) return true;
-    if (!this.#admit(from)) {
-      this.#refuse(peer, `clients have ${this.#limits.connections} connections open here`);
+    const refusal = this.#admit(peer, from);
+    if (refusal !== undefined) {
+      this.#refuse(peer, refusal);
       return false;
     }
     this.#connections.delete(peer);
     this.#connections.set(peer, from);
     return true;
+  }
+
+  /** Returns the error for a request of the HTTP API, if there is no file descriptor for another client. */
+  admitHttp(peer: string): RpcError | undefined {
+    const refusal = this.#descriptors?.admit(peer);
+    return refusal === undefined ? undefined : this.#refuse(peer, refusal);
   }
 
   /** Forgets a peer's connection. If `connection` is given, it must still be the peer's current one. */
@@ -109,6 +120,7 @@ export class ConnectionLimiter {
 
   /** Records that the peer has authenticated as a cluster node, which exempts it from the connection limits. */
   proved(peer: string): void {
+    this.#descriptors?.proved(peer);
     const from = this.#connections.get(peer);
     if (from !== undefined) this.#assign(from, 'node');
   }
@@ -135,16 +147,19 @@ export class ConnectionLimiter {
     from.connection.close();
   }
 
-  /** Counts a connection towards the clients' limit, closing an idle one if necessary. False if there is no room. */
-  #admit(from: Open): boolean {
-    if (from.of !== 'unknown') return true;
+  /** Counts a connection towards the clients' limit, closing an idle one if necessary. Returns why there is no room. */
+  #admit(peer: string, from: Open): string | undefined {
+    if (from.of !== 'unknown') return undefined;
+    const refusal = this.#descriptors?.admit(peer);
+    if (refusal !== undefined) return refusal;
     if (this.#owned.client >= this.#limits.connections) {
       const idle = this.#oldest('client', 'idle');
-      if (idle === undefined) return false;
+      if (idle === undefined)
+        return `clients have ${this.#limits.connections} connections open here`;
       this.#close(idle);
     }
     this.#assign(from, 'client');
-    return true;
+    return undefined;
   }
 
   /**
@@ -155,10 +170,9 @@ export class ConnectionLimiter {
   open(peer: string, audience: 'client' | 'cluster', isQueued = false): RpcError | undefined {
     const from = this.#connections.get(peer);
     if (audience === 'client') {
-      const { calls, callsPerConnection, connections } = this.#limits;
-      if (from !== undefined && !this.#admit(from)) {
-        return this.#refuse(peer, `clients have ${connections} connections open here`);
-      }
+      const { calls, callsPerConnection } = this.#limits;
+      const refusal = from && this.#admit(peer, from);
+      if (refusal !== undefined) return this.#refuse(peer, refusal);
       if (!isQueued && (from?.clientCalls ?? 0) >= callsPerConnection) {
         return this.#refuse(peer, `this connection has ${callsPerConnection} open calls`);
       }
@@ -167,6 +181,7 @@ export class ConnectionLimiter {
       this.#clientCalls += 1;
     }
     if (from === undefined) return undefined;
+    if (audience === 'cluster' && from.of === 'unknown') this.#descriptors?.calledCluster(peer);
     from.calls += 1;
     if (audience === 'client') from.clientCalls += 1;
     return undefined;

@@ -30,6 +30,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { open, rename } from 'node:fs/promises';
+import { devNull } from 'node:os';
 import { dirname } from 'node:path';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile, ReplaceOffLoop } from '@relevo/base/ports';
@@ -49,6 +50,9 @@ const IO_BYTES_MAX = 2 ** 30;
 
 /** The descriptors of all open `NodeFile`s, each with its inode once that has been looked up. */
 const openFiles = new Map<number, number | undefined>();
+
+/** How many files of all disks of this process are open. */
+export const openFileCount = (): number => openFiles.size;
 
 function isInUse(inode: number): boolean {
   for (const [fd, known] of openFiles) {
@@ -396,5 +400,17 @@ export class NodeDisk implements Disk {
 
   lock(directory: string): { release(): void } {
     return lockDirectory(directory);
+  }
+
+  holdDescriptor(): { release(): void } {
+    try {
+      const fd = openSync(devNull, constants.O_RDONLY);
+      return { release: () => closeSync(fd) };
+    } catch (thrown) {
+      const error = diskErrorFrom(thrown, 'open', 'a file');
+      if (error.lacksDescriptors) throw error;
+      // A sandbox may have no null device. The node then works without spare descriptors.
+      return { release: () => undefined };
+    }
   }
 }

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Origin } from '@relevo/base/ports';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { ConnectionLimiter } from './client-limits.ts';
 import type { PromMetrics } from './metrics.ts';
 import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
@@ -25,6 +26,8 @@ export interface HttpServerOptions {
   readonly admit?: (origin: Origin, authorization: string | undefined) => Promise<void>;
   /** Lazily creates the handler for paths other than `/metrics`, `/healthz` and `/readyz`. Default: 404. */
   readonly others?: (() => Promise<Handler>) | undefined;
+  /** Refuses the requests for `others` if there is no room for another client. Default: no limit. */
+  readonly clients?: Pick<ConnectionLimiter, 'admitHttp'> | undefined;
   /** If set, the server gets its connections from this TLS or multi-protocol port, and binds no port itself. */
   readonly shared?: SharedPort | undefined;
 }
@@ -52,7 +55,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const origins = new WeakMap<Socket, Origin>();
   const originOf = (socket: Socket): Origin =>
     origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
-  const passOn = options.others && passingOn(options.others, originOf);
+  const passOn = options.others && passingOn(options.others, originOf, options.clients);
   const app = fastify({
     logger: false,
     forceCloseConnections: true,
@@ -126,10 +129,25 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
 function passingOn(
   create: () => Promise<Handler>,
   originOf: (socket: Socket) => Origin,
+  clients: HttpServerOptions['clients'],
 ): (reply: FastifyReply) => void {
   let handler: Promise<Handler> | undefined;
   return (reply) => {
     const { request, raw } = reply.hijack();
+    const refusal = clients?.admitHttp(
+      `${request.socket.remoteAddress}:${request.socket.remotePort}`,
+    );
+    if (refusal !== undefined) {
+      const headers = {
+        'content-type': 'application/problem+json',
+        'retry-after': '1',
+        connection: 'close',
+      };
+      const { code, message: detail } = refusal;
+      const problem = { title: 'Service Unavailable', status: 503, code, detail, retriable: true };
+      raw.writeHead(503, headers).end(`${JSON.stringify(problem)}\n`);
+      return;
+    }
     request.socket.setTimeout(SILENCE_MS);
     (handler ??= create()).then(
       (handle) => handle(request.raw, raw, originOf(request.socket)),

@@ -1,6 +1,6 @@
 /** Creates the Node.js implementations of the I/O interfaces (`Ports`): clock, disk, network and so on. */
 import type { Logger, Ports } from '@relevo/base/ports';
-import { ConnectionLimiter } from './client-limits.ts';
+import { ConnectionLimiter, CLIENT_LIMITS } from './client-limits.ts';
 import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
@@ -15,6 +15,7 @@ import { PromMetrics } from './metrics.ts';
 import { createNetwork } from './network.ts';
 import type { Network, NetworkOptions } from './network.ts';
 import { createThreadBudget } from './thread-budget.ts';
+import { DescriptorBudget, descriptorLimit } from './descriptor-budget.ts';
 
 export interface PortsOptions {
   readonly logger?: LoggerOptions;
@@ -22,6 +23,8 @@ export interface PortsOptions {
   readonly describe?: DescribeOptions | undefined;
   /** Limits for clients. They are read at each use, so they may change. Default: `CLIENT_LIMITS`. */
   readonly clientLimits?: ClientLimits;
+  /** Keeps clients within the process's limit of open files. Only for a process that is one broker. Default: false. */
+  readonly budgetsDescriptors?: boolean;
   /** The TLS and listener options. Default: no TLS, and a separate TCP port for each listener. */
   readonly network?: NetworkOptions;
 }
@@ -30,6 +33,7 @@ export interface PortsOptions {
 export interface ProcessPorts extends Ports, Network {
   readonly logger: ClosableLogger;
   readonly metrics: PromMetrics;
+  readonly clients: ConnectionLimiter;
   readonly transport: Network['transport'];
 }
 
@@ -37,7 +41,7 @@ export interface ProcessPorts extends Ports, Network {
 export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();
-  const clients = connectionLimiter(options.clientLimits, logger, metrics);
+  const clients = connectionLimiter(options, logger, metrics);
   const threadBudget = createThreadBudget();
   return {
     clock: new SystemClock(),
@@ -52,6 +56,7 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
     }),
     logger,
     metrics,
+    clients,
     memory,
     crc32c,
     hmacSha256,
@@ -64,7 +69,7 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
 const REFUSAL_LINE_MS = 10_000;
 
 function connectionLimiter(
-  limits: ClientLimits | undefined,
+  { clientLimits: limits = CLIENT_LIMITS, budgetsDescriptors = false }: PortsOptions,
   logger: Logger,
   metrics: PromMetrics,
 ): ConnectionLimiter {
@@ -73,13 +78,26 @@ function connectionLimiter(
     'Client calls rejected and connections closed because too many were open.',
   );
   let nextLineMs = 0;
-  const limiter = new ConnectionLimiter(limits, (why) => {
+  const onRefused = (why: string): void => {
     refused.add(1);
     const nowMs = performance.now();
     if (nowMs < nextLineMs) return;
     nextLineMs = nowMs + REFUSAL_LINE_MS;
     logger.warn('client limit reached', { example: why });
-  });
+  };
+  const limit = budgetsDescriptors ? descriptorLimit() : undefined;
+  const descriptors = limit === undefined ? undefined : new DescriptorBudget(limit, onRefused);
+  if (
+    descriptors !== undefined &&
+    descriptors.clientsMax < Math.min(limits.connections, CLIENT_LIMITS.connections)
+  ) {
+    logger.warn('the limit of open files is low', {
+      limit,
+      clientsAtMost: descriptors.clientsMax,
+      do: 'raise it to 100,000: with LimitNOFILE of systemd, --ulimit nofile of Docker, or ulimit -n',
+    });
+  }
+  const limiter = new ConnectionLimiter(limits, onRefused, descriptors);
   metrics.measure(
     'relevo_client_connections',
     'Open connections, including those of other nodes.',

@@ -6,6 +6,7 @@ import { readdirSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
+import { descriptorLimit } from './descriptor-budget.ts';
 
 export interface ProcessMetric {
   readonly name: string;
@@ -16,6 +17,7 @@ export interface ProcessMetric {
 
 export function processMetrics(): readonly ProcessMetric[] {
   const startSeconds = Math.round(Date.now() / 1000 - process.uptime());
+  const filesMax = descriptorLimit() ?? 0;
   return [
     {
       name: 'process_cpu_seconds_total',
@@ -45,7 +47,13 @@ export function processMetrics(): readonly ProcessMetric[] {
       name: 'process_open_fds',
       help: 'Open file descriptors.',
       type: 'gauge',
-      read: openFiles,
+      read: () => openFiles(filesMax),
+    },
+    {
+      name: 'process_max_fds',
+      help: 'The limit of open file descriptors at the start; 0 if the system tells none.',
+      type: 'gauge',
+      read: () => filesMax,
     },
     {
       name: 'nodejs_heap_size_total_bytes',
@@ -98,10 +106,11 @@ function memoryLimit(): number {
 }
 
 /** Counts the open file descriptors of this process. Returns 0 on systems without /proc. */
-function openFiles(): number {
+function openFiles(filesMax: number): number {
   try {
     return readdirSync('/proc/self/fd').length - 1;
-  } catch {
-    return 0;
+  } catch (error) {
+    // The listing needs a descriptor too.
+    return (error as NodeJS.ErrnoException).code === 'EMFILE' ? filesMax : 0;
   }
 }

@@ -270,7 +270,7 @@ function tlsHosts(config: NodeConfig): string[] {
 /** Starts the HTTP server on `listener.http`, unless that is `none`. The node must have started. */
 export function serveHttp(
   config: NodeConfig,
-  ports: Pick<ProcessPorts, 'metrics' | 'listenPorts'>,
+  ports: Pick<ProcessPorts, 'metrics' | 'listenPorts'> & Partial<Pick<ProcessPorts, 'clients'>>,
   node: Node,
 ): Promise<HttpServer> | undefined {
   const listener = config['listener.http'];
@@ -282,6 +282,7 @@ export function serveHttp(
     port: Number(listener.slice(colon + 1)),
     metrics: ports.metrics,
     shared: ports.listenPorts.at(listener),
+    clients: ports.clients,
     admit: (origin, authorization) => node.admitMonitor(origin, authorization),
     others: door && (() => door(readConsoleFiles())),
     unhealthy: () => node.unhealthy(),

@@ -63,6 +63,7 @@ export async function runBroker(
       logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
       describe: { isReady: (): boolean => node.unready() === undefined },
       clientLimits,
+      budgetsDescriptors: true,
       network: networkOptions(config),
     });
   } catch (error) {

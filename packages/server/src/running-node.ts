@@ -15,6 +15,7 @@ import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { openDirectory } from './data-directory.ts';
 import type { NodeHealth } from './node-health.ts';
 import type { Node } from './node-types.ts';
+import { ReservingDisk } from '@relevo/log/files/descriptor-reserve';
 
 /** The parts of a node, which are built once its data directory is open. */
 export interface Assembled {
@@ -39,6 +40,7 @@ export class RunningNode implements Node {
   readonly settings: NodeSettings;
   readonly #config: NodeConfig;
   readonly #deps: NodeDeps;
+  readonly #disk: ReservingDisk;
   readonly #assemble: Assemble;
   #node: Assembled | undefined;
   #starting = false;
@@ -50,12 +52,19 @@ export class RunningNode implements Node {
     this.#config = config;
     this.#assemble = assemble;
     const logger = deps.logger.child({ node: config['node.id'] });
-    this.#deps = { ...deps, logger, codecs: new DecompressionBudget(deps.codecs) };
+    this.#disk = new ReservingDisk({ ...deps, logger });
+    this.#deps = {
+      ...deps,
+      logger,
+      disk: this.#disk,
+      codecs: new DecompressionBudget(deps.codecs),
+    };
     this.settings = new NodeSettings(config, { logger });
   }
 
   async start(): Promise<void> {
     this.#starting = true;
+    this.#disk.start();
     try {
       const retirement = retirementOf(this.#config, this.#deps);
       if (retirement !== undefined) return this.#failed(retirement);
@@ -82,7 +91,7 @@ export class RunningNode implements Node {
   }
 
   stop(): Promise<void> {
-    this.#stopping ??= this.#stop();
+    this.#stopping ??= this.#stop().finally(() => this.#disk.stop());
     return this.#stopping;
   }
 

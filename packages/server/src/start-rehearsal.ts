@@ -127,6 +127,7 @@ class Rehearsal {
         acceptLoss: false,
         incarnation: undefined,
         hasPartitions: directory.partitions.length + directory.lost.length > 0,
+        hasDoubtfulFailures: directory.hasDoubtfulFailures,
       },
       this.#deps,
     );

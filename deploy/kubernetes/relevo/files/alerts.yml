@@ -79,6 +79,17 @@ groups:
             certificates may fail on node {{ $labels.node_id }}. Otherwise each node uses its own.
             `relevo doctor` says which. Set the clock with NTP; no restart is needed.
 
+      - alert: RelevoOpenFilesNearLimit
+        expr: process_open_fds{job=~"relevo.*"} / (process_max_fds > 0) > 0.8
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its limit of files open'
+          description: >-
+            The broker at {{ $labels.instance }} is close to its limit of open files, which
+            connections count towards. Before it reaches the limit, it refuses new clients. Raise
+            the limit, or find the client that opens so many connections.
+
       - alert: RelevoMemoryNearLimit
         expr: >-
           process_resident_memory_bytes{job=~"relevo.*"} / process_memory_limit_bytes > 0.9

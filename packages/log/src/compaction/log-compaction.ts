@@ -25,6 +25,7 @@ import type { CompactionHost, CompactionTools } from './compaction-pass.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { NO_PACE, runInSlices } from '../files/steps.ts';
 import type { Segment } from '../segment/segment.ts';
+import { hasSpares } from '../files/descriptor-reserve.ts';
 
 export class LogCompaction {
   readonly #host: CompactionHost;
@@ -235,7 +236,8 @@ export class LogCompaction {
       this.#leftover.shift();
       await this.#syncNames();
     }
-    if (!compacted.isActive && !compacted.isRemoved && this.#host.health.state === 'online') {
+    const isInUse = !compacted.isRemoved && this.#host.health.state === 'online';
+    if (!compacted.isActive && isInUse && hasSpares(deps.disk)) {
       compacted.writeIndexes();
       segments.indexesWritten(compacted);
     }

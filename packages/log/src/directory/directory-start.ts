@@ -15,7 +15,7 @@ import {
   TEMPORARY_SUFFIX,
   parsePartitionName,
 } from '../files/file-names.ts';
-import { LogError } from '../files/log-error.ts';
+import { LogError, isUnreadable } from '../files/log-error.ts';
 import { journalNumber } from '../journal/journal-reader.ts';
 import type { JournalReader } from '../journal/journal-reader.ts';
 import { readFailedLogs } from './failed-logs.ts';
@@ -77,7 +77,7 @@ export function takeOwnership(
   }
   const made = { clusterId, nodeId: brokerId, directoryId: newDirectoryId(), layout: NEW_LAYOUT };
   writeMetaProperties(disk, root, made);
-  return made;
+  return { ...made, hasDoubtfulFailures: false };
 }
 
 /**
@@ -156,7 +156,7 @@ function holdsSegments(disk: Disk, directory: string): boolean {
   try {
     return disk.list(directory).some(({ name }) => name.endsWith(LOG_SUFFIX));
   } catch (error) {
-    if (error instanceof DiskError) return true;
+    if (isUnreadable(error)) return true;
     throw error;
   }
 }

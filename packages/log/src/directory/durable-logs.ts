@@ -19,7 +19,7 @@ import { partitionName, uuid } from '@relevo/base/ids';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DiskError, SILENT_LOGGER } from '@relevo/base/ports';
+import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import {
@@ -47,6 +47,7 @@ import {
   partitionDirectory,
 } from '../files/partition-directory.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
+import { isUnreadable } from '../files/log-error.ts';
 
 /** The file that lists the logs with durable records. It exists once any log has had records. */
 export const DURABLE_LOGS_FILE = 'durable-logs';
@@ -289,7 +290,7 @@ function isEmpty(disk: Disk, directory: string): boolean {
     const entries = disk.list(directory);
     return !entries.some(({ name }) => name === METADATA_FILE || name.endsWith(LOG_SUFFIX));
   } catch (error) {
-    if (error instanceof DiskError) return false;
+    if (isUnreadable(error)) return false;
     throw error;
   }
 }

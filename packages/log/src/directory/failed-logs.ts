@@ -230,6 +230,14 @@ export class FailedLogs {
     this.removeLater(name);
   }
 
+  /** Trusts a failed log again, as one that may lack synced records; see `doubtful-failures.ts`. */
+  pardon(name: string): void {
+    const log = this.#logs.get(name);
+    if (log?.why !== 'failed') return;
+    this.#logs.set(name, { ...log, why: 'cut' });
+    this.#changes++;
+  }
+
   /** Whether an operator has accepted the loss of the log's damaged or missing records. */
   isAccepted(name: string, topicId: Uuid): boolean {
     const log = this.#logs.get(name);

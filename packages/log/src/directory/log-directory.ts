@@ -40,11 +40,11 @@ import { LogDeps } from './log-deps.ts';
 import type { LogOwner, SharedLogDeps } from './log-deps.ts';
 import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError } from '../files/log-error.ts';
+import { LogError, kindOf } from '../files/log-error.ts';
 import { Journal } from '../journal/journal.ts';
 import { endOffsetOf, readJournal } from '../journal/journal-reader.ts';
 import type { ClosingFiles } from '../segment/log-types.ts';
-import { JOURNAL_LAYOUT, writeMetaProperties } from './meta-properties.ts';
+import { JOURNAL_LAYOUT, writeMetaProperties, NEW_LAYOUT } from './meta-properties.ts';
 import type { FoundProperties } from './meta-properties.ts';
 import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
@@ -61,6 +61,8 @@ import type { Pace, Steps } from '../files/steps.ts';
 import type { Decompressor } from '../segment/time-lookup.ts';
 import { DirectoryCheckpoints, inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
+import { assertSpares } from '../files/descriptor-reserve.ts';
+import { pardon } from './doubtful-failures.ts';
 
 /**
  * How many new logs may be created, or synced for the first time, concurrently. The limit keeps I/O
@@ -148,6 +150,8 @@ export class LogDirectory {
   #properties: FoundProperties;
   #closing = false;
   readonly #unclean: Set<string> = new Set();
+  /** The logs that only the cluster metadata list as failed, since the time of an earlier release. */
+  readonly #doubtful: Set<string> = new Set();
 
   /**
    * Throws a LogError: `locked`, `foreign` if the directory belongs to another cluster or broker,
@@ -205,6 +209,7 @@ export class LogDirectory {
       else if (stored.mayLack({ name, topic, partition, topicId }))
         this.#failedLogs.note(name, topicId, 'cut');
     }
+    if (this.hasDoubtfulFailures) this.#pardonAll();
     this.lost = lostLogsOf(summary, (name, topicId) => {
       const foundId = this.#found.get(name)?.topicId;
       return foundId !== undefined && foundId === (topicId ?? foundId);
@@ -245,6 +250,35 @@ export class LogDirectory {
   /** Keeps the producer state of all logs within a budget. Call it before any log is opened. */
   limitProducers(budget: ProducerBudget): void {
     this.#logDeps.producerAges = new ProducerAges(this.root, budget, this.#deps);
+  }
+
+  /** Whether this is the first start after a release that took failed opens for failed writes. */
+  get hasDoubtfulFailures(): boolean {
+    return this.#properties.hasDoubtfulFailures;
+  }
+
+  #pardonAll(): void {
+    for (const { name, topicId } of this.partitions) {
+      if (topicId !== undefined && this.#failedLogs.has(name, topicId)) runNow(this.#pardon(name));
+    }
+    try {
+      this.#failedLogs.writeNow();
+      writeMetaProperties(
+        this.#deps.disk,
+        this.root,
+        this.#properties,
+        Math.max(this.#properties.layout, NEW_LAYOUT),
+      );
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      this.#deps.logger.warn('could not update meta.properties; the next start tries again', {
+        why: error.message,
+      });
+    }
+  }
+
+  #pardon(name: string): Steps<void> {
+    return pardon({ ...this.#deps, failedLogs: this.#failedLogs }, name, this.pathOf(name));
   }
 
   #rewriteJournalBacked(): void {
@@ -340,8 +374,11 @@ export class LogDirectory {
       const message = `"${topic}" is not a valid topic name, so it cannot have a log in ${this.root}`;
       throw new LogError('foreign', message);
     }
+    assertSpares(this.#deps.disk);
     const directoryName = this.names.claim({ topic, partition });
     const directory = `${this.root}/${directoryName}`;
+    if (this.#doubtful.has(name)) yield* this.#pardon(name);
+    this.#doubtful.delete(name);
     const heldRecords = this.#durableLogs.has(name, topicId);
     const isTrusted = !this.#failedLogs.has(name, topicId);
     const isJournalBacked = this.#journal.journalBackedId(name) === topicId;
@@ -450,6 +487,7 @@ export class LogDirectory {
     const isThere =
       this.#journal.journalBackedId(name) === topicId || this.#deps.disk.exists(this.pathOf(name));
     if (isThere) this.#failedLogs.note(name, topicId, 'failed');
+    if (isThere && this.hasDoubtfulFailures) this.#doubtful.add(name);
   }
 
   /**
@@ -671,5 +709,5 @@ export class LogDirectory {
 function openError(name: string, error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   const message = `cannot open the log of ${name}: ${error.message}`;
-  return new LogError(error.code === 'FULL' ? 'diskFull' : 'offline', message, { cause: error });
+  return new LogError(kindOf(error), message, { cause: error });
 }

@@ -26,6 +26,8 @@ const OLDEST_LAYOUT_VERSION = 1;
 
 export interface FoundProperties extends MetaProperties {
   readonly layout: number;
+  /** Whether an earlier release has written the file; see `doubtful-failures.ts`. */
+  readonly hasDoubtfulFailures: boolean;
 }
 
 /**
@@ -50,6 +52,7 @@ export function readMetaProperties(disk: Disk, root: string): FoundProperties | 
       nodeId: brokerId(Number(fields.get('node.id'))),
       directoryId: uuid(fields.get('directory.id') ?? ''),
       layout: version,
+      hasDoubtfulFailures: !fields.has('failures.version'),
     };
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
@@ -82,6 +85,7 @@ export function writeMetaProperties(
     `cluster.id=${properties.clusterId}`,
     `node.id=${properties.nodeId}`,
     `directory.id=${properties.directoryId}`,
+    'failures.version=2',
   ];
   replaceFileNow(disk, `${root}/${FILE}`, utf8Encode(`${lines.join('\n')}\n`));
 }

@@ -7,11 +7,11 @@
  * before, because one flipped bit can turn a digit into another one. Version 0 can be read too.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import { TEMPORARY_SUFFIX } from './file-names.ts';
-import { isDiskError } from './log-error.ts';
+import { isDiskError, isUnreadable } from './log-error.ts';
+import { patiently } from './descriptor-reserve.ts';
 
 const VERSION = '1';
 const VERSION_WITHOUT_CRC = '0';
@@ -52,11 +52,18 @@ export function replaceFileNow(disk: Disk, path: string, bytes: Uint8Array): voi
  * Replaces the file durably, with the syncs off the event loop. Only one call per path at a time.
  * `isCurrent` is called right before the rename; if it returns false, the old file stays.
  */
-export async function replaceFileDurably(
+export const replaceFileDurably = (
   disk: Disk,
   path: string,
   bytes: Uint8Array,
   isCurrent: () => boolean = () => true,
+): Promise<void> => patiently(disk, () => replaceAndSync(disk, path, bytes, isCurrent));
+
+async function replaceAndSync(
+  disk: Disk,
+  path: string,
+  bytes: Uint8Array,
+  isCurrent: () => boolean,
 ): Promise<void> {
   const aside = path + TEMPORARY_SUFFIX;
   const file = overwrite(disk, aside, bytes);
@@ -150,7 +157,7 @@ export function readHint(disk: Disk, path: string): Uint8Array | undefined {
   try {
     return readFile(disk, path);
   } catch (error) {
-    if (error instanceof DiskError) return undefined;
+    if (isUnreadable(error)) return undefined;
     throw error;
   }
 }

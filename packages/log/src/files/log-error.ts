@@ -8,6 +8,7 @@ export type LogErrorKind =
   | 'offline'
   | 'closed'
   | 'diskFull'
+  | 'noDescriptors'
   | 'outOfRange'
   | 'badBatch'
   | 'tooLarge'
@@ -40,6 +41,7 @@ export const LOG_ERRORS: Readonly<Record<LogErrorKind, LogErrorFacts>> = {
   ),
   closed: facts('STORAGE_ERROR', 'the log was closed or deleted'),
   diskFull: facts('DISK_FULL', 'the disk is full; reads work, appends again when there is room'),
+  noDescriptors: facts('STORAGE_ERROR', 'too many files are open; the log is intact, try again'),
   outOfRange: facts('OFFSET_OUT_OF_RANGE', 'the offset is not in the log'),
   badBatch: facts('CORRUPT_MESSAGE', 'the batches are incomplete or do not match their checksum'),
   tooLarge: facts('MESSAGE_TOO_LARGE', 'the batch is above max.message.bytes'),
@@ -84,10 +86,32 @@ export class LogError extends ApiError {
 export const isDiskError = (thrown: unknown, code: DiskError['code']): boolean =>
   thrown instanceof DiskError && thrown.code === code;
 
-export const cannotOpen = (directory: string, cause: DiskError): LogError => {
-  const kind = cause.code === 'FULL' ? 'diskFull' : 'offline';
-  return new LogError(kind, `cannot open the log in ${directory}: ${cause.message}`, { cause });
-};
+/** Whether an open failed only because too many files are open; see `descriptor-reserve.ts`. */
+export const lacksDescriptors = (thrown: unknown): boolean =>
+  thrown instanceof DiskError
+    ? thrown.lacksDescriptors
+    : thrown instanceof LogError && thrown.kind === 'noDescriptors';
+
+/** Whether the disk could not read something. A lack of descriptors says nothing about the disk. */
+export const isUnreadable = (thrown: unknown): thrown is DiskError =>
+  thrown instanceof DiskError && !thrown.lacksDescriptors;
+
+/** Whether the log refused something for lack of space or descriptors, so that it can be retried. */
+export const isShortage = (thrown: unknown): boolean =>
+  thrown instanceof LogError && (thrown.kind === 'diskFull' || thrown.kind === 'noDescriptors');
+
+/** The kind of LogError for a log that could not be opened. */
+export function kindOf(cause: DiskError): LogErrorKind {
+  if (cause.lacksDescriptors) return 'noDescriptors';
+  return cause.code === 'FULL' ? 'diskFull' : 'offline';
+}
+
+export const cannotOpen = (directory: string, cause: DiskError): LogError =>
+  new LogError(kindOf(cause), `cannot open the log in ${directory}: ${cause.message}`, { cause });
+
+/** The error for an open that failed without any effect and can be retried. */
+export const noDescriptors = (cause: unknown): LogError =>
+  new LogError('noDescriptors', `${messageOf(cause)}: try again`, { cause });
 
 /** The `diskFull` error for a write that failed without any effect and can be retried. */
 export const noRoomFor = (path: string, cause: unknown): LogError =>

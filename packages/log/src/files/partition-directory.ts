@@ -16,12 +16,12 @@ import { TOPIC_NAME_PATTERN } from '@relevo/base/topic-name';
 import { partitionName, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { utf8Encode } from '@relevo/base/bytes';
-import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import { sha256Hex } from '@relevo/base/sha256';
 import { DELETED_SUFFIX, SET_ASIDE_SUFFIX, parsePartitionName } from './file-names.ts';
 import { readMetadata } from './partition-metadata.ts';
 import type { PartitionMetadata } from './partition-metadata.ts';
+import { isUnreadable } from './log-error.ts';
 
 /**
  * The longest topic name that appears in full in a directory name. It leaves room for the partition
@@ -147,7 +147,7 @@ export function metadataIn(disk: Disk, directory: string): PartitionMetadata {
   try {
     return readMetadata(disk, directory);
   } catch (error) {
-    if (error instanceof DiskError) return { topicId: undefined, topic: undefined };
+    if (isUnreadable(error)) return { topicId: undefined, topic: undefined };
     throw error;
   }
 }

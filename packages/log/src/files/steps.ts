@@ -2,9 +2,8 @@
  * Lets the same disk code, such as log recovery, run either synchronously or asynchronously. The
  * code is a generator that yields each read or sync as a `Step`, which the caller executes.
  */
-import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
-import { isDiskError } from './log-error.ts';
+import { isDiskError, isUnreadable } from './log-error.ts';
 import { syncFileNow } from './checkpoint-file.ts';
 
 export interface Step {
@@ -68,7 +67,7 @@ export function* readHintSteps(disk: Disk, path: string): Steps<Uint8Array | und
     yield read;
     return read.bytes;
   } catch (error) {
-    if (error instanceof DiskError) return undefined;
+    if (isUnreadable(error)) return undefined;
     throw error;
   } finally {
     file?.close();

@@ -2,7 +2,6 @@
  * Reads the journal: which entries of each log must be replayed, and which logs may have lost some.
  */
 import type { Offset } from '@relevo/base/ids';
-import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, DirectoryEntry, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BATCH_OVERHEAD, nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { readFile } from '../files/checkpoint-file.ts';
@@ -11,6 +10,7 @@ import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-na
 import { readTopicId } from '../files/partition-metadata.ts';
 import { encodeKey, scanEntries } from './entries.ts';
 import type { BadPlace, Entry, LogKey } from './entries.ts';
+import { isUnreadable } from '../files/log-error.ts';
 
 const FILE_NAME = /^(?:journal|young-logs)\.([1-9]\d{0,14})$/;
 
@@ -78,7 +78,7 @@ export function readJournal(
     try {
       reader.read(number, path, readFile(disk, path) ?? new Uint8Array(0));
     } catch (error) {
-      if (!(error instanceof DiskError)) throw error;
+      if (!isUnreadable(error)) throw error;
       logger?.error('could not read the journal', { path, why: error.message });
       reader.read(number, path, undefined);
     }
@@ -109,7 +109,7 @@ function endsBefore(
     file = disk.open(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`, 'readOnly');
     return file.size() < end && readTopicId(disk, directory) === topicId;
   } catch (error) {
-    if (error instanceof DiskError) return false;
+    if (isUnreadable(error)) return false;
     throw error;
   } finally {
     file?.close();

@@ -6,11 +6,12 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import { OFFSET_INDEX_SUFFIX } from '../files/file-names.ts';
-import { isDiskError } from '../files/log-error.ts';
+import { isDiskError, lacksDescriptors } from '../files/log-error.ts';
 import type { ClosingFiles, LogCheckpoint } from '../segment/log-types.ts';
 import { safeSnapshotOffset } from '../recovery/recovery.ts';
 import { runNow } from '../files/steps.ts';
 import type { LogParts } from './log-parts.ts';
+import { hasSpares } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 /**
@@ -56,7 +57,7 @@ export class LogCheckpoints {
     // since then are not synced, and their epochs are not in the epoch file.
     if (generation !== this.#log.generation) return;
     recoveryPoint.raise(Math.min(upTo, durability.end) as Offset);
-    if (this.#isStartDue()) await this.#writeStart();
+    if (this.#isStartDue() && hasSpares(this.#log.disk)) await this.#writeStart();
   }
 
   noteHighWatermark(highWatermark: Offset): void {
@@ -75,7 +76,8 @@ export class LogCheckpoints {
       try {
         this.#log.recoveryPoint.written(offset, lowerings);
       } catch (error) {
-        health.fail('could not remove a checkpoint', error);
+        // The file only makes recovery expect less, so it may stay until a later checkpoint.
+        if (!lacksDescriptors(error)) health.fail('could not remove a checkpoint', error);
       }
     };
     return { recoveryPoint: offset, localLogStartOffset, written };

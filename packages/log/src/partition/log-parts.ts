@@ -11,7 +11,7 @@ import { GapsFile } from '../compaction/gaps-file.ts';
 import { GroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError, isDiskError, noRoomFor } from '../files/log-error.ts';
+import { LogError, isDiskError, noRoomFor, isShortage } from '../files/log-error.ts';
 import { JournalChoice } from '../journal/journal-choice.ts';
 import type { JournalRound } from '../journal/journal-round.ts';
 import { LogFiles } from '../segment/log-files.ts';
@@ -211,7 +211,7 @@ export class LogParts implements DurabilityDeps {
     try {
       await this.durability.run(this.endOffset);
     } catch (error) {
-      if (error instanceof LogError && error.kind === 'diskFull') throw error;
+      if (isShortage(error)) throw error;
       throw this.health.fail('a sync failed', error, 'sync');
     }
     // Record on disk that the active segment exists. Otherwise, if its file were lost, recovery

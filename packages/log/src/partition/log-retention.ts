@@ -13,6 +13,7 @@ import { isDueBySizeOrStart, isDueToRoll, segmentsToDrop } from './retention.ts'
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
+import { assertSpares } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 
@@ -109,6 +110,7 @@ export class LogRetention {
 
   #dropOldest(count: number): void {
     const log = this.#log;
+    assertSpares(log.disk);
     try {
       // Before deleting segments, make sure that a producer snapshot covers their batches: their
       // producer state cannot be rebuilt afterwards.
@@ -161,6 +163,7 @@ export class LogRetention {
     const { all, active, first } = segments;
     const count = all.filter((one) => one !== active && one.nextOffset <= start).length;
     if (count === 0) return;
+    assertSpares(this.#log.disk);
     const facts = { directory, from: first.baseOffset, to: start, segments: count };
     try {
       syncedSegment.beforeDeletingBelow(defined(all[count], 'a remaining segment').baseOffset);

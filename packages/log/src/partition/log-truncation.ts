@@ -3,12 +3,13 @@
  * `PartitionLog.truncateFullyAndStartAt`.
  */
 import type { Offset } from '@relevo/base/ids';
-import { LogError } from '../files/log-error.ts';
+import { isShortage } from '../files/log-error.ts';
 import { decodeSnapshot } from '../producers/producer-snapshot.ts';
 import type { LogParts } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogRepair } from '../repair/log-repair.ts';
+import { assertSpares } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 
@@ -39,6 +40,7 @@ export class LogTruncation {
     const from = log.endOffset;
     log.tryWriteTail();
     log.health.assertOnline();
+    assertSpares(log.disk);
     try {
       this.#repair.beforeTruncatingTo(offset);
       this.#compaction.beforeTruncatingTo(offset);
@@ -54,7 +56,7 @@ export class LogTruncation {
       log.syncedSegment.truncatedTo(end);
       this.#removeFrom(end);
     } catch (error) {
-      if (error instanceof LogError && error.kind === 'diskFull') throw error;
+      if (isShortage(error)) throw error;
       throw log.health.fail('a truncation failed', error);
     }
     log.deps.logger.info('truncated', { directory: log.directory, from, to: log.endOffset });
@@ -65,6 +67,7 @@ export class LogTruncation {
   restartAt(offset: Offset, producers?: Uint8Array): void {
     const log = this.#log;
     log.health.assertOnline();
+    assertSpares(log.disk);
     const facts = { directory: log.directory, from: log.endOffset, to: offset };
     log.files.makeNow();
     log.writeTail();
@@ -77,7 +80,7 @@ export class LogTruncation {
       this.#checkpoints.emptied();
       log.segments.restartAt(offset);
     } catch (error) {
-      if (error instanceof LogError && error.kind === 'diskFull') throw error;
+      if (isShortage(error)) throw error;
       throw log.health.fail('could not empty the log', error);
     }
     log.startOffset = offset;

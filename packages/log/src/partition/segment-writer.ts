@@ -1,6 +1,6 @@
 /**
  * Writes batches to the active segment of a log and starts a new one when it is full or old. If the
- * disk is full, the log stays unchanged. Any other failure takes the log offline (invariant L3: no
+ * disk is full or too many files are open, the log stays unchanged. Any other failure takes the log offline (invariant L3: no
  * appends after a failed write or fsync).
  */
 import { assert, defined } from '@relevo/base/assert';
@@ -8,7 +8,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { LogError, isDiskError } from '../files/log-error.ts';
+import { LogError, isDiskError, lacksDescriptors, noDescriptors } from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { TailOwner } from '../journal/tailed-file.ts';
 import { Tails } from '../journal/tails.ts';
@@ -18,6 +18,7 @@ import { markerOf } from '../segment/markers.ts';
 import { ContiguousRecords } from './contiguous-records.ts';
 import type { LogParts } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
+import { assertSpares } from '../files/descriptor-reserve.ts';
 
 const isMarker = (header: BatchHeader): boolean => header.isControl;
 
@@ -39,7 +40,7 @@ export class SegmentWriter {
 
   /**
    * Writes complete batches that fit into one segment, and updates epochs and producer state. Throws
-   * a LogError: `diskFull` if nothing was written, or `offline`.
+   * a LogError: `diskFull` or `noDescriptors` if nothing was written, or `offline`.
    */
   append(bytes: Uint8Array, headers: readonly BatchHeader[], nowMs: number): void {
     const log = this.#log;
@@ -88,11 +89,13 @@ export class SegmentWriter {
   /** Starts a new segment. Throws like `append`. */
   roll(): void {
     const { segments, files, deps, health } = this.#log;
+    assertSpares(deps.disk);
     files.makeNow();
     this.#log.writeTail();
     try {
       segments.add();
     } catch (error) {
+      if (lacksDescriptors(error)) throw noDescriptors(error);
       if (isDiskError(error, 'FULL')) {
         deps.space?.exhausted(0);
         throw this.#full(messageOf(error));
@@ -148,6 +151,7 @@ export class SegmentWriter {
 
   #writeFailed(segment: Segment, bytes: number, error: unknown): LogError {
     const { health, durability, deps } = this.#log;
+    if (lacksDescriptors(error)) return noDescriptors(error);
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
     deps.space?.exhausted(bytes);
     // If earlier appends are still buffered in memory, the error came from flushing that buffer.

@@ -3,7 +3,6 @@
  * zeros, so they fail the checks like any other damage.
  */
 import type { Offset } from '@relevo/base/ids';
-import { DiskError } from '@relevo/base/ports';
 import {
   BATCH_OVERHEAD,
   LOG_OVERHEAD,
@@ -16,6 +15,7 @@ import {
 import type { Segment } from '../segment/segment.ts';
 import { validateStoredBatch, mayFollow } from '../segment/stored-batch.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
+import { isUnreadable } from '../files/log-error.ts';
 
 const WINDOW_BYTES = 2 ** 18;
 /** After a failed read, the same range of the file is read again in pages of this size. */
@@ -130,7 +130,7 @@ export class IntactBatches {
     try {
       into.set(await this.#segment.file().read(position, into.length));
     } catch (error) {
-      if (!(error instanceof DiskError)) throw error;
+      if (!isUnreadable(error)) throw error;
       if (error.code !== 'IO' || into.length <= PAGE_BYTES) return;
       for (let at = 0; at < into.length; at += PAGE_BYTES) {
         await this.#fill(into.subarray(at, at + PAGE_BYTES), position + at);

@@ -18,7 +18,7 @@ import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
 import { IntactBatches } from './intact-batches.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
-import { LogError } from '../files/log-error.ts';
+import { LogError, lacksDescriptors } from '../files/log-error.ts';
 import type { LogReads } from '../segment/log-reads.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { PeerBatches } from './peer-batches.ts';
@@ -135,6 +135,7 @@ export class LogRepair {
       return await this.#rewrite(segment, peers, isCurrent);
     } catch (error) {
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+      if (lacksDescriptors(error)) return INTERRUPTED;
       return { kind: 'impossible', why: error.message };
     }
   }

@@ -13,10 +13,11 @@ import type { Disk } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
 import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
 import { METADATA_FILE } from '../files/file-names.ts';
-import { isDiskError, noRoomFor } from '../files/log-error.ts';
+import { isDiskError, noRoomFor, lacksDescriptors, noDescriptors } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { JournalRound } from '../journal/journal-round.ts';
+import { patiently } from '../files/descriptor-reserve.ts';
 
 export interface DurabilityDeps {
   readonly journal?: JournalAccount | undefined;
@@ -262,7 +263,7 @@ export class Durability {
 
   /**
    * Syncs all changes of the log so far. `logEnd` is the current log end offset. If it rejects with
-   * the LogError `diskFull`, it can be retried. After any other error, the state on disk is
+   * the LogError `diskFull` or `noDescriptors`, it can be retried. After any other error, the state on disk is
    * unknown.
    */
   async run(logEnd: Offset): Promise<void> {
@@ -296,6 +297,7 @@ export class Durability {
   }
 
   #notNoted(error: unknown, where: string): unknown {
+    if (lacksDescriptors(error)) return noDescriptors(error);
     const what = `an entry for ${this.#directory} in ${where}`;
     return isDiskError(error, 'FULL') ? noRoomFor(what, error) : error;
   }
@@ -327,8 +329,8 @@ export class Durability {
     const segments = this.#segments;
     const removed = this.#removed;
     const work: Promise<void>[] = [];
-    for (const segment of segments) work.push(syncSegment(segment));
-    for (const path of this.#files) work.push(this.#syncFile(path));
+    for (const segment of segments) work.push(patiently(this.#disk, () => syncSegment(segment)));
+    for (const path of this.#files) work.push(patiently(this.#disk, () => this.#syncFile(path)));
     if (this.#namesChanged) work.push(this.#disk.syncDirectory(this.#directory));
     if (this.#parentChanged) {
       work.push(this.#deps.syncParent?.() ?? this.#disk.syncDirectory(parentOf(this.#directory)));
@@ -373,5 +375,5 @@ export class Durability {
  * rejection too.
  */
 async function syncSegment(segment: Segment): Promise<void> {
-  await segment.file().datasync();
+  if (!segment.isRemoved) await segment.file().datasync();
 }

@@ -26,13 +26,14 @@ import {
   TEMPORARY_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
-import { LogError, isDiskError } from '../files/log-error.ts';
+import { LogError, isDiskError, lacksDescriptors, noDescriptors } from '../files/log-error.ts';
 import type { LogHealth } from './log-health.ts';
 import type { PartitionLogDeps } from './log-types.ts';
 import { deletedDirectory } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
 import { JournalBackedFile } from '../journal/journal-backed-file.ts';
+import { assertSpares } from '../files/descriptor-reserve.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
@@ -258,6 +259,7 @@ export class LogFiles {
       disk.removeTree(aside);
       return;
     }
+    assertSpares(disk);
     const [metadata, real] = [
       disk.open(`${aside}/${METADATA_FILE}`, 'existing'),
       disk.open(segment, 'existing'),
@@ -373,6 +375,7 @@ export class LogFiles {
   #notMade(error: unknown): LogError {
     const { directory, deps, health } = this.#host;
     if (error instanceof LogError) return error;
+    if (lacksDescriptors(error)) return noDescriptors(error);
     if (!isDiskError(error, 'FULL')) return health.fail('could not create its files', error);
     deps.space?.exhausted(0);
     const message = `no room for the files of ${directory}: ${messageOf(error)}`;

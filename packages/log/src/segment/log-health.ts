@@ -6,7 +6,7 @@ import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
-import { LogError } from '../files/log-error.ts';
+import { LogError, isUnreadable, noDescriptors } from '../files/log-error.ts';
 import { ReadFault } from './read-plan.ts';
 
 export interface HealthEvents {
@@ -101,10 +101,10 @@ export class LogHealth {
   /**
    * Takes the log offline and returns the error to throw. If a write or sync has failed, it also
    * reports that the log's data may not be on the disk. A write that merely found the disk full
-   * does not count.
+   * does not count, nor does an open that found no descriptor.
    */
   fail(what: string, cause: unknown, during: 'read' | 'write' | 'sync' = 'write'): LogError {
-    const isDisk = cause instanceof DiskError && (cause.code !== 'FULL' || during === 'sync');
+    const isDisk = isUnreadable(cause) && (cause.code !== 'FULL' || during === 'sync');
     if (isDisk && during !== 'read') {
       this.#hasFailedWrite = true;
       this.#events.writeFailed?.();
@@ -136,7 +136,7 @@ export class LogHealth {
       return read();
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
-      if (error.lacksDescriptors) throw tryAgain(error);
+      if (error.lacksDescriptors) throw noDescriptors(error);
       throw this.fail('could not read a segment', error, 'read');
     }
   }
@@ -144,7 +144,9 @@ export class LogHealth {
 
 /** The retriable error for a read that has failed although the log is intact. */
 export const tryAgain = (cause: DiskError): LogError =>
-  new LogError('offline', `${cause.message}: try again`, { cause });
+  cause.lacksDescriptors
+    ? noDescriptors(cause)
+    : new LogError('offline', `${cause.message}: try again`, { cause });
 
 const isDamage = (cause: unknown): boolean =>
   cause instanceof ReadFault ||

@@ -24,7 +24,7 @@ import {
 } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { IndexCheck } from './index-check.ts';
-import { LogError, isDiskError } from '../files/log-error.ts';
+import { LogError, isDiskError, lacksDescriptors } from '../files/log-error.ts';
 import { ReadFault } from './read-plan.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
@@ -288,8 +288,9 @@ export class LogScrub {
     const place = this.#place;
     const isStale = place !== undefined && this.#isStale(place);
     this.#leave();
-    if (error instanceof LogError) {
-      // End the scrub without reporting damage: the log is closed or offline, or the disk is full.
+    if (error instanceof LogError || lacksDescriptors(error)) {
+      // End the scrub without reporting damage: the log is closed or offline, the disk is full, or
+      // too many files are open.
       this.close();
       return undefined;
     }
@@ -316,7 +317,8 @@ export class LogScrub {
       return true;
     } catch (failure) {
       if (!(failure instanceof DiskError)) throw failure;
-      return false;
+      // Without a descriptor nothing was learned, so the segment gets another attempt.
+      return failure.lacksDescriptors && this.#reindexed.delete(segment);
     }
   }
 }

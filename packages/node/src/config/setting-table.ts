@@ -325,7 +325,7 @@ export const SETTINGS = {
     schema: integer(1, 1_000_000).default(10_000),
     text:
       'The maximum number of open connections. Above it, the connection that has been idle the ' +
-      'longest is closed.',
+      'longest is closed. A low limit of open files allows fewer.',
     scope: 'broker',
   },
   'max.calls': {

@@ -142,6 +142,7 @@ export function createController(
       joins: config['controller.quorum.bootstrap.servers'].length > 0,
       forceNewCluster,
       hasPartitions: directory.partitions.length + directory.lost.length > 0,
+      hasDoubtfulFailures: directory.hasDoubtfulFailures,
       ...(snapshotEntries !== undefined && { snapshotEntries }),
       incarnations: directory.incarnations,
       electionTimeoutMs: config['controller.quorum.election.timeout.ms'],

@@ -4,7 +4,8 @@
  * broker with a hanging or failing disk looks healthy.
  *
  * Only one fsync runs at a time; if it hangs, its duration so far is reported. After a failed fsync
- * the disk is not trusted until the process restarts (invariant L3). A full disk is not a failure.
+ * the disk is not trusted until the process restarts (invariant L3). A full disk is not a failure,
+ * nor is a lack of file descriptors.
  *
  * Open files of a deleted directory can still be written and synced, so its existence is checked
  * too.
@@ -115,7 +116,7 @@ export class DiskHealthCheck {
       await this.#file?.datasync();
       this.synced(clock.monotonicMs() - nowMs);
     } catch (error) {
-      if (error instanceof DiskError && error.code === 'FULL') {
+      if (error instanceof DiskError && (error.code === 'FULL' || error.lacksDescriptors)) {
         this.synced(clock.monotonicMs() - nowMs);
       } else if (!this.#closed) {
         this.#failed = true;

@@ -5,7 +5,7 @@
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { LogError } from '@relevo/log/files/log-error';
+import { LogError, isShortage } from '@relevo/log/files/log-error';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { FollowerEffect } from '@relevo/replication/follower-replica';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
@@ -235,7 +235,7 @@ export class FollowedLog {
   /** The log could not append, sync or truncate. Tries again, after a delay if the disk is full. */
   #refused(error: LogError, what: string): void {
     const { partition, role } = this;
-    const isFull = error.kind === 'diskFull';
+    const isFull = isShortage(error);
     role.replica.appendFailed(this.#link.deps.clock.monotonicMs(), isFull ? DISK_FULL_RETRY_MS : 0);
     if (isFull) this.#link.leave(this);
     else this.#link.dropHandle(this);
