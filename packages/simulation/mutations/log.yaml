@@ -515,3 +515,45 @@
         const isOver = horizonMs !== undefined && horizonMs <= rules.expiryMs;
   caughtBy: { scenario: compaction, seed: 143 }
   says: the latest value
+
+- name: failed-open-not-repeated
+  why: A blocking open that finds no descriptor is not tried again with a spare one.
+  edits:
+    - file: log/src/files/descriptor-reserve.ts
+      right: |-
+        if (attempt === ATTEMPTS_MAX) throw this.#ranOut(error);
+      wrong: |-
+        throw this.#ranOut(error);
+  caughtBy: { scenario: open-files, seed: 1 }
+  says: failed-open|EMFILE
+
+- name: failed-open-not-awaited
+  why: Asynchronous work fails when it finds no descriptor.
+  edits:
+    - file: log/src/files/descriptor-reserve.ts
+      right: |-
+        await sleep(this.#deps.timers, RETRY_MS);
+      wrong: |-
+        throw error;
+  caughtBy: { scenario: open-files, seed: 1 }
+  says: failed-open|EMFILE
+
+- name: change-begun-without-spares
+  why: A change of several steps begins although no file can be opened.
+  edits:
+    - file: log/src/files/descriptor-reserve.ts
+      right: |-
+        if (shortage !== undefined) throw noDescriptors(shortage);
+      wrong: ''
+  caughtBy: { scenario: open-files, seed: 1 }
+  says: failed-open|EMFILE
+
+- name: unopened-log-offline
+  why: A replica goes offline if there is no descriptor to open its log.
+  edits:
+    - file: replicas/src/reconciler.ts
+      right: |-
+        if (lacksDescriptors(error)) return this.#addLater(topicId, number);
+      wrong: ''
+  caughtBy: { scenario: open-files, seed: 1 }
+  says: failed-open

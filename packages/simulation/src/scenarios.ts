@@ -23,6 +23,7 @@ import { namesRun } from './scenarios/names.ts';
 import { newVotersRun } from './scenarios/new-voters.ts';
 import { numberedSendsRun } from './scenarios/numbered-sends.ts';
 import { olderDiskRun } from './scenarios/older-disk.ts';
+import { openFilesRun } from './scenarios/open-files.ts';
 import { overloadRun } from './scenarios/overload.ts';
 import { plannedRestartsRun } from './scenarios/planned-restarts.ts';
 import { producerBudgetRun } from './scenarios/producer-budget.ts';
@@ -73,6 +74,7 @@ export type ScenarioName =
   | 'new-voters'
   | 'numbered-sends'
   | 'older-disk'
+  | 'open-files'
   | 'overload'
   | 'planned-restarts'
   | 'producer-budget'
@@ -116,6 +118,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'new-voters': newVotersRun,
   'numbered-sends': numberedSendsRun,
   'older-disk': olderDiskRun,
+  'open-files': openFilesRun,
   overload: overloadRun,
   'planned-restarts': plannedRestartsRun,
   'producer-budget': producerBudgetRun,

@@ -17,6 +17,7 @@ export type ProfileName =
   | 'voters'
   | 'moves'
   | 'disks'
+  | 'descriptors'
   | 'tails'
   | 'minority'
   | 'power-cuts'
@@ -159,6 +160,22 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description: 'records on slow, full, failing and damaged disks',
     kinds: [...DISK_FAULTS, ...DAMAGE, 'powerCut', 'powerCutAll'],
     workloads: RECORDS,
+  },
+  descriptors: {
+    description: 'records, services and admin operations, while opens fail with EMFILE',
+    kinds: [
+      ...Array.from({ length: 12 }, () => 'failingOpens' as const),
+      ...TOPIC_CHANGES,
+      'recreate',
+      'deleteRecords',
+      'kill',
+      'powerCut',
+      'isolate',
+    ],
+    workloads: { ...RECORDS, compaction: 0.2, groups: 0.1, transactions: 0.1, queues: 0.1 },
+    settled: 0.5,
+    moves: 0.2,
+    layouts: LAYOUTS.slice(0, 2),
   },
   tails: {
     description: 'all faults, while the latest records are only in memory and in the journal',

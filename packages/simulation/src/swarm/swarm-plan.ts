@@ -114,7 +114,8 @@ export type DiskFault =
   | (typeof DISK_FAULTS)[number]
   | (typeof DAMAGE)[number]
   | 'damagedRestart'
-  | 'quietDamage';
+  | 'quietDamage'
+  | 'failingOpens';
 export type StoreFault = (typeof STORE_FAULTS)[number];
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];

@@ -35,6 +35,7 @@ export interface PortedDisk {
   parent(path: string): { readonly directory: DirectoryNode; readonly name: string };
   list(path: string): readonly DirectoryEntry[];
   check(operation: DiskOperation, path: string): void;
+  takeDescriptor(path: string): void;
   account(node: FileNode, path: string, newSize: number): void;
   unlink(node: TreeNode): void;
   lock(directory: string, owner: EventOwner | undefined): { release(): void };
@@ -71,6 +72,7 @@ export class SimulatedDiskPort implements Disk {
   open(path: string, mode: OpenMode): DiskFile {
     assertAlive(this.#owner, `open ${path}`);
     const disk = this.#disk;
+    disk.takeDescriptor(path);
     disk.check('open', path);
     let node = disk.lookup(path);
     if (node?.kind === 'directory') throw new DiskError('IO', path, `${path} is a directory`);
@@ -90,6 +92,7 @@ export class SimulatedDiskPort implements Disk {
 
   list(directory: string): readonly DirectoryEntry[] {
     assertAlive(this.#owner, `list ${directory}`);
+    this.#disk.takeDescriptor(directory);
     return this.#disk.list(directory);
   }
 
@@ -163,6 +166,7 @@ export class SimulatedDiskPort implements Disk {
     this.#disk.check('remove', path);
     const node = this.#disk.lookup(path);
     if (node === undefined) return;
+    this.#disk.takeDescriptor(path);
     this.#disk.unlink(node);
     this.#disk.image.rename([{ ...this.#disk.parent(path), node: undefined }]);
   }
@@ -170,6 +174,7 @@ export class SimulatedDiskPort implements Disk {
   async syncDirectory(directory: string): Promise<void> {
     assertAlive(this.#owner, `sync ${directory}`);
     const disk = this.#disk;
+    disk.takeDescriptor(directory);
     const node = disk.directory(directory);
     const upTo = disk.image.sequence;
     await disk.offLoop('sync', directory, this.#owner, () => {
@@ -180,6 +185,7 @@ export class SimulatedDiskPort implements Disk {
 
   syncDirectoryNow(directory: string): void {
     assertAlive(this.#owner, `sync ${directory}`);
+    this.#disk.takeDescriptor(directory);
     this.#disk.check('syncDirectory', directory);
     this.#disk.image.syncDirectory(this.#disk.directory(directory), this.#disk.image.sequence);
   }
@@ -197,6 +203,11 @@ export class SimulatedDiskPort implements Disk {
   lock(directory: string): { release(): void } {
     assertAlive(this.#owner, `lock ${directory}`);
     return this.#disk.lock(directory, this.#owner);
+  }
+
+  holdDescriptor(): { release(): void } {
+    this.#disk.takeDescriptor('a file');
+    return { release: () => undefined };
   }
 }
 

@@ -73,6 +73,8 @@ export class SimulatedDisk implements PortedDisk {
   delaysWrites = false;
   capacityBytes: number;
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
+  /** Whether the next call that needs a file descriptor fails with EMFILE. It is asked once per call. */
+  lacksDescriptor: (() => boolean) | undefined;
   /** Listeners for each write. They get the path that the file was opened with, and must copy what they keep. */
   readonly writeListeners: Set<(path: string, bytes: Uint8Array) => void> = new Set();
   /** The open files with appends that the process still buffers, although `writeListeners` were told of them. */
@@ -265,6 +267,12 @@ export class SimulatedDisk implements PortedDisk {
     const error = this.#dueError(operation, path);
     for (const listener of this.operationListeners) listener(operation, path, error);
     if (error !== undefined) throw faultAt(error, operation, path);
+  }
+
+  /** Throws EMFILE if that fault is due. Opens, listings and syncs of directories call this first. */
+  takeDescriptor(path: string): void {
+    if (this.lacksDescriptor?.() !== true) return;
+    throw new DiskError('IO', path, `cannot open ${path}: EMFILE`, { cause: { code: 'EMFILE' } });
   }
 
   #dueError(operation: DiskOperation, path: string): DiskErrorCode | undefined {

@@ -1,6 +1,7 @@
-/** Slow, hung and full disks, and the faults that destroy data. */
+/** Slow, hung and full disks, failing opens, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
 import { directoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
+import { beginShortage } from '../../faults/descriptors.ts';
 import { drawSync, injureFile, loseDirectory } from '../../faults/file-injuries.ts';
 import type { FileInjury } from '../../faults/file-injuries.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
@@ -36,6 +37,11 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
     disk.capacityBytes = disk.usedBytes + context.prng.pick([0, 100, 20_000]);
     await whileFailing(context);
     disk.capacityBytes = capacityBytes;
+  }),
+  failingOpens: exclusive('descriptors', 'node', async ({ cluster, id, prng, wait }) => {
+    const end = beginShortage(cluster, id, prng);
+    await wait();
+    end();
   }),
   bitFlip: injury('bitFlip'),
   zeroedSector: injury('zeroedSector'),
