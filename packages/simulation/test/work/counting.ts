@@ -57,10 +57,11 @@ export function countWork(load: Load, seed: number): Promise<Counts> {
   });
   const cluster = new SimulatedCluster(world, { settings });
   const totals = watch(cluster);
+  const windowMs = load.start === undefined ? 1_000 * load.records : WINDOW_MS;
   const countWindow = async (work?: () => Promise<void>): Promise<Counts> => {
     const before = { ...totals };
-    const done = world.within(load.name, WINDOW_MS, work?.() ?? Promise.resolve());
-    await Promise.all([done, world.sleep(WINDOW_MS)]);
+    const done = world.within(load.name, windowMs, work?.() ?? Promise.resolve());
+    await Promise.all([done, world.sleep(windowMs)]);
     return countsFrom((count) => totals[count] - before[count]);
   };
   return world.run(async () => {

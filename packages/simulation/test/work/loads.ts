@@ -95,7 +95,7 @@ async function mqttDevice({ world, cluster }: Rig): Promise<Send> {
 const withId = (number: number) => ({ id: `id-${1e6 + number}`, partition: undefined });
 
 export const LOADS: readonly Load[] = [
-  { name: 'idle, for each second', records: 6 },
+  { name: 'idle, for each second', records: 60 },
   produced({ name: 'single records', records: 200 }),
   produced({ name: 'batches of 100', records: 5_000, together: 100 }),
   produced({ name: '20 partitions', records: 600, together: 20, partitions: 20 }, (number) => ({
