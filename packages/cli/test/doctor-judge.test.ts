@@ -93,6 +93,17 @@ const cases: readonly (readonly [string, Change, Expected])[] = [
     },
   ],
   [
+    'a gap that no controller has confirmed',
+    { node: only(2, { expiryPause: { heldMs: 86_400_000, untilMs: 0 } }) },
+    {
+      check: 'expiry',
+      status: 'warn',
+      subject: 'node 2',
+      found: /paused until a controller confirms the time.*after 1970-01-02/,
+      change: /backup.restore.pause.ms=0/,
+    },
+  ],
+  [
     'TLS files that are not used',
     { node: only(2, { tlsRefusal: 'node.pem expired' }) },
     {

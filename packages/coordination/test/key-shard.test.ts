@@ -33,3 +33,12 @@ test('a key that is dated in the future holds up no other, and counts from when 
   expect(expiredAt(1_499)).toEqual(['right']);
   expect(expiredAt(1_500)).toEqual(['ahead', 'right']);
 });
+
+test('a key stays while deletion by age is paused', () => {
+  const shard = new KeyShard({ retentionMs: 1_000, bytesMax: 1 });
+  const { records } = shard.handle({ kind: 'swap', request: { key: 'a', value: 'plan' } }, 1);
+  shard.replay(records[0], { timestampMs: 0 });
+  const now = { wallMs: 5_000, monotonicMs: 0 };
+  expect(shard.tick({ ...now, expiryMs: 0 }).records).toHaveLength(0);
+  expect(shard.tick(now).records).toHaveLength(1);
+});

@@ -59,8 +59,9 @@ function coordinator(holdOn?) {
         batch && { epoch: batch.producer.epoch, bytes: batch.entries.map(({ bytes }) => bytes[0]) }
       );
     },
-    pass(seconds) {
+    pass(seconds, expiryMs?) {
       now.wallMs = now.monotonicMs += 1000 * seconds;
+      Object.assign(now, { expiryMs });
       apply(shard.tick(now));
     },
     failOver() {
@@ -141,4 +142,18 @@ test('a release that arrives after the freeze leaves the packet id in use', () =
   const progress = { topics: [], received: [] };
   sessions.call('save', { ...save, number: 2, progress, releasedTopics: ['mqtt'] });
   expect(sessions.call('read', { clientId }).progress.received).toEqual([7]);
+});
+
+test.each([
+  [86_399, 'ended'],
+  [86_400, 'offline'],
+])('while deletion by age is paused, a session of %i s is %s', (expirySeconds, state) => {
+  const sessions = coordinator();
+  const client = { clientId, user: 'u', expirySeconds, connection: connectionOf(1) };
+  sessions.connect(1, { client });
+  sessions.leave(1);
+  sessions.pass(100_000, 0);
+  expect(sessions.state()).toBe(state);
+  sessions.pass(1);
+  expect(sessions.state()).toBe('ended');
 });

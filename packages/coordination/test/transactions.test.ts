@@ -85,6 +85,11 @@ class Coordinator {
     return this.#lateAnswers();
   }
 
+  /** Moves the wall clock alone. The expiry time stays until the next `pass`. */
+  gap(ms: number): void {
+    this.#now = { ...this.#now, wallMs: this.#now.wallMs + ms, expiryMs: this.#now.wallMs };
+  }
+
   failOver(): void {
     this.#shard = this.#newShard();
     this.#now = { ...this.#now, monotonicMs: 0 };
@@ -286,6 +291,16 @@ test('an unused id expires, and leaves nothing in the log', () => {
   expect(it.log.size).toBe(0);
   expect(it.add(at(1))).toBe('INVALID_PRODUCER_ID_MAPPING');
   expect(it.init(at(1))).toEqual(at(0, SPARE));
+});
+
+test('an id outlasts a start after a gap', () => {
+  const it = new Coordinator();
+  it.end(at(0), 'abort');
+  it.pass(1_000);
+  it.gap(10 * SETTINGS.idExpirationMs);
+  it.failOver();
+  it.pass(1);
+  expect(it.log.size).toBe(2);
 });
 
 test('calls beyond the limits write nothing', () => {

@@ -219,6 +219,17 @@ describe('a cluster', () => {
     expect(await valuesOf(relevo, 'orders', 1)).toEqual(['from the future']);
   });
 
+  test('deletes old records at once when a test moves the date by a year', async () => {
+    const settings = { 'log.retention.check.interval.ms': 100 };
+    const relevo = await connected(await started({ brokers: 1, settings }));
+    await relevo.admin.createTopic({ topic: 'orders', partitions: 1 });
+    await relevo.producer().send({ topic: 'orders', value: 'old' });
+    vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 365 * 24 * 3_600_000 });
+    closers.push(() => void vi.useRealTimers());
+    const starts = () => relevo.admin.listOffsets({ topic: 'orders', at: 'earliest' });
+    await until('retention', async () => (await starts())[0].offset === 1);
+  });
+
   test('keeps its leaders while a test blocks the event loop', async () => {
     const cluster = await started();
     const relevo = await connected(cluster);
