@@ -43,7 +43,9 @@ export function nextRun(last: LastRun | undefined, time: RunTime): LastRun {
   const { wallMs, pauseMs } = time;
   if (last === undefined) return runningAt(wallMs);
   const isBack = wallMs < last.pausedMs;
-  let { ranMs, heldMs, pausedMs, resumedMs } = isBack ? runningAt(last.heldMs) : last;
+  const from = isBack ? runningAt(last.heldMs) : last;
+  const { ranMs } = from;
+  let { heldMs, pausedMs, resumedMs } = from;
   if (wallMs < resumedMs) resumedMs = pausedMs;
   if (wallMs - ranMs > GAP_MS) {
     resumedMs = wallMs;

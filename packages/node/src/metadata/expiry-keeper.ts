@@ -120,4 +120,5 @@ export class ExpiryKeeper implements ExpiryClock, Component {
   }
 }
 
+// oxlint-disable-next-line no-restricted-globals -- it only formats a time
 const isoTime = (wallMs: number): string => new Date(wallMs).toISOString();

@@ -104,8 +104,10 @@ async function keepsAll(drill: Drill): Promise<void> {
   };
   await fill(drill);
   await create('tiered', { 'remote.storage.enable': true, 'local.retention.ms': 1 });
-  await create('deleted', {});
-  await admin.deleteTopic('deleted');
+  for (const topic of ['deleted', 'undone']) {
+    await create(topic, {});
+    await admin.deleteTopic(topic);
+  }
   const compacted = { 'cleanup.policy': 'compact', 'min.cleanable.dirty.ratio': 0 };
   await create('table', { ...compacted, 'max.compaction.lag.ms': 100 });
   await producer.send({ topic: 'table', key: 'first', value: null });
@@ -146,6 +148,7 @@ async function keepsAll(drill: Drill): Promise<void> {
   await checkAll(true, 'deleted during the pause');
   await stopFor(drill, 0);
   await checkAll(true, 'deleted during the pause, after a restart');
+  await admin.restoreTopic('undone');
   await endPause(drill);
   await dirty();
   await checkAll(false, 'kept after the pause');
