@@ -21,7 +21,7 @@ export const PREVIOUS_COMMIT: string = readFileSync(
 ).trim();
 
 /** The latest release with a lower metadata.version. Only an upgrade from there raises the level, and closes the way back. */
-export const LOWER_LEVEL_COMMIT = 'c851b99b48838982267834c1a6b488fc7d0e25cb';
+export const LOWER_LEVEL_COMMIT = 'c9d8120b9d7c345839a724a47f6d46e2be460a10';
 
 const NOT_NEEDED: ReadonlySet<string> = new Set(['README.md', 'console', 'examples', 'simulation']);
 const RELATIVE_IMPORT = /((?:from |import[ (])"\.[^"]*)\.ts"/g;

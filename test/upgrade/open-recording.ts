@@ -25,7 +25,7 @@ import { CONTEXTS, SCHEMAS, readContexts, readSchemas } from './schemas.ts';
 const FOLDER = join(import.meta.dirname, 'recordings');
 
 export const RECORDINGS = recordingsIn(FOLDER).map((path) => basename(path));
-/** The released levels 0, 5, 11 and 15, and the newest. The others are opened by a long test. */
+/** The released levels 0, 5, 11, 15 and 20, and the newest. The others are opened by a long test. */
 export const MAIN_RECORDINGS = [
   ...new Set([
     'level-00-ba7d2a1.json.gz',
@@ -33,6 +33,7 @@ export const MAIN_RECORDINGS = [
     'level-05-8348b10d.json.gz',
     'level-11-63c91b85.json.gz',
     'level-15-d91ef662.json.gz',
+    'level-20-525a5c3f2.json.gz',
     ...RECORDINGS.slice(-1),
   ]),
 ];
