@@ -43,6 +43,11 @@ export interface Host extends Streams {
   readonly signal: AbortSignal;
   /** The exit code of the process; set by `action`. */
   exitCode: ExitCode;
+  /**
+   * For commands that run until they are stopped. From then on stdout and stderr are a log, which drops what it
+   * cannot write, and `nohup` protects the command. Call it before reading `signal`.
+   */
+  runAsService?(): void;
 }
 
 export interface CommandContext {

@@ -1,10 +1,15 @@
 /** Runs `runProgram` with the streams, signals and exit code of this process. */
+import { Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
+import { hasLeftTerminal, releaseGoneTerminalAtExit } from '@relevo/runtime/hangup';
+import { logOutput } from '@relevo/runtime/log-output';
 import type { Host } from './context.ts';
 import { EXIT } from './exit-codes.ts';
 import { loadCommands, runProgram } from './program.ts';
 
 const INTERRUPTED = 130;
+
+let ignoresHangup = false;
 
 const host: Host = {
   stdin: process.stdin,
@@ -17,7 +22,8 @@ const host: Host = {
   /** Aborted by Ctrl-C, SIGTERM or SIGHUP. A command that never reads this property is simply killed by them. */
   get signal(): AbortSignal {
     const stop = new AbortController();
-    const asked = (): void => {
+    const asked = (signal: NodeJS.Signals): void => {
+      if (signal === 'SIGHUP' && ignoresHangup) return;
       if (stop.signal.aborted) process.exit(INTERRUPTED);
       stop.abort();
     };
@@ -26,10 +32,26 @@ const host: Host = {
     return stop.signal;
   },
   exitCode: EXIT.ok,
+  runAsService(): void {
+    Object.assign(host, { stdout: asLog(process.stdout), stderr: asLog(process.stderr) });
+    ignoresHangup = hasLeftTerminal();
+    if (ignoresHangup) process.on('SIGHUP', () => undefined);
+  },
 };
+
+/** Returns a stream to the same output whose writes never wait and never fail. */
+function asLog({ fd, isTTY, columns }: NodeJS.WriteStream & { fd: number }): Host['stdout'] {
+  const output = logOutput(fd);
+  const write = (chunk: Buffer, _: unknown, done: () => void): void => {
+    if (chunk.length > 0) output.write(chunk.toString());
+    done();
+  };
+  return Object.assign(new Writable({ write }), { isTTY, columns });
+}
 
 /** Runs the command line of this process and exits. */
 export async function main(): Promise<void> {
+  releaseGoneTerminalAtExit();
   await runProgram(process.argv.slice(2), host);
   process.exit(host.exitCode);
 }

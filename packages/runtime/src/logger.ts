@@ -7,10 +7,11 @@
  * it. A different value that wants the same key gets underscores after it, as many as make it unique: `event_`.
  */
 import { createRequire } from 'node:module';
-import { destination, pino, stdSerializers, stdTimeFunctions } from 'pino';
-import type { DestinationStream, Logger as Pino } from 'pino';
+import { pino, stdSerializers, stdTimeFunctions } from 'pino';
+import type { Logger as Pino } from 'pino';
 import type { LogFields, Logger } from '@relevo/base/ports';
 import { printable } from '@relevo/base/printable';
+import { logOutput } from './log-output.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent';
 
@@ -24,7 +25,7 @@ export interface LoggerOptions {
 }
 
 export interface ClosableLogger extends Logger {
-  /** Writes buffered lines. Also done when the process exits. */
+  /** Writes buffered lines, but waits for a reader for at most a second. Also done when the process exits. */
   flush(): void;
   /** Changes the level of this logger and of all its children, including existing ones. */
   setLevel(level: LogLevel): void;
@@ -33,7 +34,8 @@ export interface ClosableLogger extends Logger {
 export function createLogger(options: LoggerOptions = {}): ClosableLogger {
   const { level = 'info', pretty = false, to = 'stderr' } = options;
   const fd = to === 'stderr' ? 2 : 1;
-  const sink = pretty ? prettySink(fd) : jsonSink(fd);
+  const output = logOutput(fd);
+  const format = pretty ? prettyFormat(fd) : (line: string): string => printable(line, '\n');
   const root = pino(
     {
       // Let pino pass everything. `PinoLogger` filters, so that a level change reaches child
@@ -44,13 +46,12 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
       timestamp: stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },
       serializers: { error: stdSerializers.err },
-      hooks: { streamWrite: pretty ? prettyInput : (line) => printable(line, '\n') },
     },
-    sink.stream,
+    { write: (line) => output.write(format(line)) },
   );
   const least = { severity: SEVERITY[level] };
   const setLevel = (next: LogLevel): void => void (least.severity = SEVERITY[next]);
-  return Object.assign(new PinoLogger(root, least, []), { flush: sink.flush, setLevel });
+  return Object.assign(new PinoLogger(root, least, []), { flush: () => output.flush(), setLevel });
 }
 
 const SEVERITY = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 } as const;
@@ -63,48 +64,22 @@ const prettyInput = (line: string): string =>
     return parts.map((part) => printable(part)).join('\n');
   })}\n`;
 
-interface Sink {
-  readonly stream: DestinationStream;
-  readonly flush: () => void;
-}
-
-/** One log stream per file descriptor, shared by all loggers. Streams are never closed, so new ones would leak. */
-const JSON_SINKS = new Map<number, Sink>();
-
-/** Writes in the background, so that a slow terminal or pipe does not block the event loop. */
-function jsonSink(fd: number): Sink {
-  const known = JSON_SINKS.get(fd);
-  if (known !== undefined) return known;
-  const stream = destination({ fd, sync: false });
-  const flush = (): void => {
-    try {
-      stream.flushSync();
-    } catch {
-      // Ignore the error: the log's reader is gone, as with a closed pipe.
-    }
-  };
-  process.once('exit', flush);
-  const sink = { stream, flush };
-  JSON_SINKS.set(fd, sink);
-  return sink;
-}
-
-/** Writes synchronously and in order: for terminals, and for tests that read the output. */
-function prettySink(fd: number): Sink {
+/** Returns the function that turns a line of JSON into a readable one. */
+function prettyFormat(fd: number): (line: string) => string {
   // Loaded only when needed, because it is large.
   const load = createRequire(import.meta.url) as (name: 'pino-pretty') => PrettyModule;
-  const stream = load('pino-pretty')({
-    destination: fd,
-    sync: true,
+  const format = load('pino-pretty').prettyFactory({
     colorize: process.stderr.isTTY && fd === 2,
     messageKey: 'event',
     translateTime: 'SYS:HH:MM:ss.l',
     singleLine: true,
   });
-  return { stream, flush: () => undefined };
+  return (line) => format(prettyInput(line));
 }
 
-type PrettyModule = (options: Readonly<Record<string, unknown>>) => DestinationStream;
+interface PrettyModule {
+  prettyFactory(options: Readonly<Record<string, unknown>>): (line: string) => string;
+}
 
 class PinoLogger implements Logger {
   readonly #pino: Pino;

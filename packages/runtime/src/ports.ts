@@ -8,6 +8,7 @@ import { cryptography } from './cryptography.ts';
 import type { DescribeOptions } from './grpc-describe.ts';
 import { systemDisk } from './windows-disk.ts';
 import { hmacSha256 } from './hmac.ts';
+import { droppedLogLines } from './log-output.ts';
 import { createLogger } from './logger.ts';
 import type { ClosableLogger, LoggerOptions } from './logger.ts';
 import { memory } from './memory.ts';
@@ -41,6 +42,12 @@ export interface ProcessPorts extends Ports, Network {
 export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();
+  metrics.measure(
+    'relevo_log_lines_dropped_total',
+    "Lines of the process's log that were dropped, because its disk was full or nobody read it.",
+    () => [{ value: droppedLogLines() }],
+    'counter',
+  );
   const clients = connectionLimiter(options, logger, metrics);
   const threadBudget = createThreadBudget();
   return {

@@ -108,6 +108,7 @@ export function startCommand(host: Host): Command {
 
 async function start(context: CommandContext, options: StartOptions): Promise<ExitCode> {
   const startedMs = performance.now();
+  context.host.runAsService?.();
   const cluster = planLayout({
     directory: pathOption(options.data, context.host.env),
     brokers: options.brokers,

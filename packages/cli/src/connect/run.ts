@@ -13,6 +13,7 @@ export async function run(
   file: string,
   options: FileOptions,
 ): Promise<void> {
+  context.host.runAsService?.();
   const { runPipeline } = await library();
   const pipelines = await localPipelines(context, file, options);
   const relevo = await context.waitForCluster();

@@ -1,5 +1,6 @@
 /** Brokers that join or leave a local cluster while it runs. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { messageOf } from '@relevo/base/errors';
 import { listText } from '@relevo/base/list-text';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
@@ -64,7 +65,12 @@ export async function reportEnd(
   const { id, configFile, logFile } = one.broker;
   const others = processes.filter(({ running }) => running).map(({ broker }) => broker);
   if (one.hasLeft) {
-    markRemoved(cluster, id);
+    try {
+      markRemoved(cluster, id);
+    } catch (error) {
+      // A full disk must not stop the other brokers. At the next start, this one ends by itself.
+      out.note(`could not note that broker ${id} has left: ${messageOf(error)}`);
+    }
     const elsewhere =
       id < (others[0]?.id ?? 0) ? `; commands now need${bootstrapOption(others)}` : '';
     out.note(`broker ${id} was decommissioned, and is not started again${elsewhere}`);

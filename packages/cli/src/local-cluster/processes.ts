@@ -1,9 +1,12 @@
 /** The broker processes of `relevo start`. */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { closeSync, createWriteStream, openSync, readFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readFileSync, statSync } from 'node:fs';
 import { request } from 'node:http';
 import { request as requestWithTls } from 'node:https';
+import { devNull } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
+import { messageOf } from '@relevo/base/errors';
+import { logOutput, type LogOutput } from '@relevo/runtime/log-output';
 import type { Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { httpUrlOf } from './http-port.ts';
@@ -34,7 +37,7 @@ export class BrokerProcess {
   constructor(broker: LocalBroker, host: Host, pretty: boolean) {
     this.broker = broker;
     this.#logStart = logSize(broker.logFile);
-    const log = openSync(broker.logFile, 'a');
+    const log = openLog(broker, host);
     this.#child = spawn(process.execPath, commandLine(host.program, broker, pretty), {
       // Give the broker its own process group, so that Ctrl-C reaches only this parent process.
       detached: true,
@@ -42,9 +45,9 @@ export class BrokerProcess {
       // The broker stops when its stdin pipe closes, so it cannot outlive this parent process.
       stdio: ['pipe', pretty ? 'pipe' : log, pretty ? 'pipe' : log],
     });
-    closeSync(log);
     this.#httpUrl = httpUrlOf(broker, host.env);
-    if (pretty) show(this.#child, broker, host);
+    if (pretty) show(this.#child, broker, host, logOutput(log));
+    else closeSync(log);
     this.ended = new Promise((resolve) => {
       const end = (code: number | null, signal: NodeJS.Signals | null): void => {
         this.#end = { broker, code, signal };
@@ -101,7 +104,8 @@ export class BrokerProcess {
   #startFailure(end: BrokerEnd): CommandError {
     const exitCode: ExitCode = end.code === EXIT.configuration ? EXIT.configuration : EXIT.failed;
     const { id, logFile } = this.broker;
-    const errors = lastErrors(readFileSync(logFile).subarray(this.#logStart).toString());
+    const log = existsSync(logFile) ? readFileSync(logFile).subarray(this.#logStart) : '';
+    const errors = lastErrors(log.toString());
     return new CommandError(
       `broker ${id} ended during startup (${endText(end)}); its log is ${logFile}${errors}`,
       exitCode,
@@ -124,16 +128,27 @@ function commandLine(program: string, broker: LocalBroker, pretty: boolean): str
   ];
 }
 
+/** Opens a broker's log file. On a disk that has no room for another file, the broker runs without one. */
+function openLog({ id, logFile }: LocalBroker, host: Host): number {
+  try {
+    return openSync(logFile, 'a');
+  } catch (error) {
+    host.stderr.write(`broker ${id} runs without a log file: ${messageOf(error)}\n`);
+    return openSync(devNull, 'w');
+  }
+}
+
 /** Copies a broker's output to the log file and, with its id in front, to the terminal. */
-function show(child: ChildProcess, broker: LocalBroker, host: Host): void {
-  const file = createWriteStream(broker.logFile, { flags: 'a' });
+function show(child: ChildProcess, broker: LocalBroker, host: Host, file: LogOutput): void {
   for (const stream of [child.stdout, child.stderr]) {
     let rest = '';
     stream?.setEncoding('utf8').on('data', (text: string) => {
-      file.write(text);
       const lines = (rest + text).split('\n');
       rest = lines.pop() ?? '';
-      for (const line of lines) host.stderr.write(`[${broker.id}] ${line}\n`);
+      for (const line of lines) {
+        file.write(`${line}\n`);
+        host.stderr.write(`[${broker.id}] ${line}\n`);
+      }
     });
   }
 }
@@ -156,7 +171,7 @@ export function answersReady(url: string): Promise<boolean> {
 
 function logSize(path: string): number {
   try {
-    return readFileSync(path).length;
+    return statSync(path).size;
   } catch {
     return 0;
   }
