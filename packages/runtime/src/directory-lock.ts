@@ -17,12 +17,12 @@ import {
   realpathSync,
   renameSync,
   rmSync,
-  statSync,
   unlinkSync,
   writeFileSync,
 } from 'node:fs';
 import process from 'node:process';
 import { DiskError } from '@relevo/base/ports';
+import { otherOwnerText } from './data-entries.ts';
 import { diskErrorFrom } from './disk-error.ts';
 import { lockSocket } from './lock-socket.ts';
 
@@ -43,9 +43,18 @@ export function lockDirectory(directory: string): { release(): void } {
   }
   if (held.has(real)) throw refused(directory, `process ${process.pid} (this one)`);
   const path = `${real}/${LOCK_FILE}`;
-  const socket = lockSocket(real, () => {
-    const pid = contentOf(path)?.split(' ')[0]?.trim();
+  const inUse = (): DiskError => {
+    const pid = holderIn(path)?.split(' ')[0]?.trim();
     return refused(directory, pid === undefined ? 'another process' : `process ${pid}`);
+  };
+  const socket = lockSocket(real, {
+    held: inUse,
+    denied(socketPath) {
+      if (isAlive(holderIn(path) ?? '')) return inUse();
+      // The lock stays: its holder may run in another container, and its other files are foreign too.
+      const message = `${otherOwnerText(socketPath, real)}, once no broker of that user runs there`;
+      return new DiskError('DENIED', directory, message);
+    },
   });
   try {
     take(path, directory);
@@ -125,6 +134,16 @@ function contentOf(path: string): string | undefined {
   }
 }
 
+/** The content of the lock file, for an error message. Undefined if this user may not read it. */
+function holderIn(path: string): string | undefined {
+  try {
+    return contentOf(path);
+  } catch (thrown) {
+    if (diskErrorFrom(thrown, 'read', path).code === 'DENIED') return undefined;
+    throw thrown;
+  }
+}
+
 function isAlive(holder: string): boolean {
   const [pidText = '', started = ''] = holder.trim().split(' ');
   const pid = Number(pidText);
@@ -176,11 +195,7 @@ function statOf(pid: number): ProcessStat {
 function notWritable(thrown: unknown, directory: string): DiskError {
   const error = diskErrorFrom(thrown, 'write to', directory);
   if (error.code !== 'DENIED') return error;
-  const { uid, gid } = statSync(directory);
-  const own = `${process.getuid?.()}:${process.getgid?.()}`;
-  const message =
-    `user ${own} cannot write to ${directory}, which belongs to ${uid}:${gid}: change the owner ` +
-    `(chown -R ${own} ${directory}), mount it writable, or choose another log.dir`;
+  const message = `${otherOwnerText(directory, directory)}, mount it writable, or choose another log.dir`;
   return new DiskError('DENIED', directory, message, { cause: thrown });
 }
 

@@ -34,6 +34,7 @@ import { devNull } from 'node:os';
 import { dirname } from 'node:path';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile, ReplaceOffLoop } from '@relevo/base/ports';
+import { LOST_AND_FOUND } from './data-entries.ts';
 import { lockDirectory } from './directory-lock.ts';
 import { diskErrorFrom } from './disk-error.ts';
 import { newBytes } from './memory.ts';
@@ -289,12 +290,13 @@ export class NodeDisk implements Disk {
     return existsSync(path);
   }
 
-  /** Lists a directory's entries, sorted by name. */
+  /** Lists a directory's entries, sorted by name, without the file system's own `lost+found`. */
   list(directory: string): readonly DirectoryEntry[] {
     const entries = attempt('list', directory, () =>
       readdirSync(directory, { withFileTypes: true }),
     );
     return entries
+      .filter(({ name }) => name !== LOST_AND_FOUND)
       .map((entry) => ({ name: entry.name, directory: entry.isDirectory() }))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
   }

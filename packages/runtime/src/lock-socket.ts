@@ -27,9 +27,13 @@ const NONE: LockSocket = { release: () => undefined };
 
 /**
  * Locks `directory` synchronously, by listening on a Unix socket in it. Throws `held()` if another
- * process has the lock. Does nothing where Unix sockets are not supported.
+ * process has the lock, and `denied(path)` if this user may not ask the socket whether one has. Does
+ * nothing where Unix sockets are not supported.
  */
-export function lockSocket(directory: string, held: () => Error): LockSocket {
+export function lockSocket(
+  directory: string,
+  { held, denied }: { held: () => Error; denied: (path: string) => Error },
+): LockSocket {
   if (process.platform === 'win32') return NONE;
   const path = `${directory}/${SOCKET}`;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -37,7 +41,10 @@ export function lockSocket(directory: string, held: () => Error): LockSocket {
     if (server !== undefined) return server;
     if (!existsSync(path)) return NONE;
     const found = inodeOf(path);
-    if (isAnswered(directory, path)) throw held();
+    const answer = ask(directory, path);
+    if (answer === DENIED) throw denied(path);
+    // A timeout counts as locked too: failing to start is safer than two processes in one directory.
+    if (answer !== REFUSED) throw held();
     discard(path, found);
   }
   throw held();
@@ -78,25 +85,27 @@ function listenAt(directory: string, path: string): LockSocket | undefined {
   };
 }
 
-/** Whether a process listens on the lock socket. A worker thread connects, so that this call can be synchronous. */
-function isAnswered(directory: string, path: string): boolean {
+/** Connects to the lock socket, and returns the outcome. A worker thread does it, so that this call can be synchronous. */
+function ask(directory: string, path: string): number {
   const short = shortened(directory, path);
   const answer = new Int32Array(new SharedArrayBuffer(4));
   const worker = new Worker(ASK, { eval: true, workerData: { path: short.path, answer } });
   Atomics.wait(answer, 0, 0, ANSWER_MS);
   void worker.terminate();
   short.close();
-  // A timeout counts as locked too: failing to start is safer than two processes in one directory.
-  return Atomics.load(answer, 0) !== REFUSED;
+  return Atomics.load(answer, 0);
 }
 
+/** Nobody listens on the socket. */
 const REFUSED = 2;
+/** The socket belongs to another user. */
+const DENIED = 4;
 const ASK = `
   const { workerData: { path, answer } } = require('node:worker_threads');
   const told = (what) => { Atomics.store(answer, 0, what); Atomics.notify(answer, 0); };
   const socket = require('node:net').connect(path);
   socket.once('connect', () => told(1));
-  socket.once('error', ({ code }) => told(code === 'ECONNREFUSED' || code === 'ENOENT' ? ${REFUSED} : 3));
+  socket.once('error', ({ code }) => told(code === 'ECONNREFUSED' || code === 'ENOENT' ? ${REFUSED} : code === 'EACCES' ? ${DENIED} : 3));
 `;
 
 const inodeOf = (path: string): number | undefined =>

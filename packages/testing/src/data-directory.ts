@@ -4,18 +4,11 @@
  * ports, so that a later `startCluster` can continue with the data.
  */
 import { randomBytes } from 'node:crypto';
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  readdirSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
+import { dataEntries } from '@relevo/runtime/data-entries';
 import { isWhole } from './options.ts';
 import { removeAfterExit } from './remove-after-exit.ts';
 
@@ -131,7 +124,7 @@ function keptDirectory(
   const found = existsSync(file) ? readDescription(file) : undefined;
   if (found === undefined) {
     mkdirSync(path, { recursive: true });
-    if (readdirSync(path).length > 0) {
+    if (dataEntries(path).length > 0) {
       throw new Error(
         `${path} is not empty, and has no cluster of startCluster: use a new or empty directory`,
       );

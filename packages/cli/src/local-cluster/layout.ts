@@ -13,10 +13,11 @@
  */
 import { randomBytes } from 'node:crypto';
 import {
+  accessSync,
+  constants,
   existsSync,
   mkdirSync,
   readFileSync,
-  readdirSync,
   realpathSync,
   renameSync,
   rmSync,
@@ -33,6 +34,7 @@ import { readConfig } from '@relevo/node/config/config-file';
 import { ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import { retirementFile } from '@relevo/node/lifecycle/retirement';
+import { dataEntries, otherOwnerText } from '@relevo/runtime/data-entries';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
 import { withMqtt, writeMqttListener } from './mqtt-ports.ts';
 import type { MqttOptions } from './mqtt-ports.ts';
@@ -130,6 +132,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
         `not relevo, remove ${pidFile(directory)}), or add brokers with a higher --brokers`,
     );
   }
+  refuseOtherOwner(directory, brokers);
   const secure = description.secure === true ? new SecureFiles(directory) : undefined;
   return { directory, brokers, clusterId, port, secure, isNew, added, founders, zones, runBy };
 }
@@ -405,11 +408,25 @@ function refuseForeign(directory: string): void {
   if (!statSync(directory).isDirectory()) {
     throw usageError(`--data ${directory} is a file; use a directory`);
   }
-  if (readdirSync(directory).length > 0) {
+  if (dataEntries(directory).length > 0) {
     throw usageError(
       `${directory} is not empty and has no cluster.json, so it is not a data directory of ` +
         '`relevo start`; choose another one with --data',
     );
+  }
+}
+
+/** Throws if the cluster's files belong to another user, as they do after a start with sudo. */
+function refuseOtherOwner(directory: string, brokers: readonly LocalBroker[]): void {
+  const logFiles = brokers.map(({ logFile }) => logFile);
+  for (const path of [directory, pidFile(directory), ...logFiles]) {
+    try {
+      accessSync(path, constants.W_OK);
+    } catch (thrown) {
+      const isDenied = thrown instanceof Error && 'code' in thrown && thrown.code === 'EACCES';
+      if (isDenied && existsSync(path))
+        throw new CommandError(`${otherOwnerText(path, directory)}, or choose another --data`);
+    }
   }
 }
 
@@ -431,7 +448,7 @@ function isAlive(pid: number): boolean {
 
 function empty(directory: string): void {
   if (!existsSync(directory)) return;
-  for (const name of readdirSync(directory)) {
+  for (const name of dataEntries(directory)) {
     rmSync(join(directory, name), { recursive: true, force: true });
   }
 }

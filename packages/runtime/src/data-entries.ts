@@ -1,0 +1,20 @@
+/** What in a data directory is Relevo's, and whether this user may write to it. */
+import { readdirSync, statSync } from 'node:fs';
+
+/** The directory that a file system keeps at its root for `fsck`. Only root can read it. */
+export const LOST_AND_FOUND = 'lost+found';
+
+/** The names in a data directory, which may be the root of a file system. */
+export const dataEntries = (directory: string): string[] =>
+  readdirSync(directory).filter((name) => name !== LOST_AND_FOUND);
+
+/** Says that `path` belongs to another user, and how to take over the data directory that it is in. */
+export function otherOwnerText(path: string, directory: string): string {
+  const { uid, gid } = statSync(path);
+  const own = `${process.getuid?.()}:${process.getgid?.()}`;
+  const cause = uid === 0 && path !== directory ? ', as after a start with sudo' : '';
+  return (
+    `user ${own} cannot write to ${path}, which belongs to ${uid}:${gid}${cause}: change the owner ` +
+    `(chown -R ${own} ${directory})`
+  );
+}
