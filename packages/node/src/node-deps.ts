@@ -35,5 +35,7 @@ export interface NodeDeps extends Ports {
   readonly ipAddresses?: readonly string[] | undefined;
   /** The heap size, from which the memory limits for state kept on behalf of clients are derived. Default: 4 GiB. */
   readonly heapBytes?: number | undefined;
+  /** The memory that the process may use. Below 1 GiB, it accepts fewer batches at a time. Default: no limit. */
+  readonly memoryBytes?: number | undefined;
   readonly codecs: CompressionCodecs;
 }

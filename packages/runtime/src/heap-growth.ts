@@ -6,6 +6,7 @@
 import { PerformanceObserver, constants } from 'node:perf_hooks';
 import type { NodeGCPerformanceDetail, PerformanceEntry } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { budgetWithin } from '@relevo/base/memory-share';
 import { heapLimitBytes } from './heap-limit.ts';
 
 type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail };
@@ -31,6 +32,12 @@ export class HeapGrowth {
   #recentMs: number[] = [];
   #busyUntilMs = 0;
   #liveBytes = 0;
+  readonly #busyBytesMax: number;
+
+  /** `memoryBytes` is the memory that the process may use. */
+  constructor(memoryBytes: number = Infinity) {
+    this.#busyBytesMax = budgetWithin(memoryBytes, BUSY_GROWTH_BYTES_MAX);
+  }
 
   /** Call this after each full GC. Returns by how many percent the heap may grow before the next one. */
   collected(nowMs: number, liveBytes: number): number {
@@ -40,7 +47,7 @@ export class HeapGrowth {
     this.#liveBytes = liveBytes;
     if (this.#recentMs.length >= BUSY_COLLECTIONS) this.#busyUntilMs = nowMs + BUSY_FOR_MS;
     if (!isLoading && nowMs >= this.#busyUntilMs) return QUIET_GROWTH;
-    const percentMax = Math.round((100 * BUSY_GROWTH_BYTES_MAX) / liveBytes);
+    const percentMax = Math.round((100 * this.#busyBytesMax) / liveBytes);
     return Math.max(QUIET_GROWTH, Math.min(BUSY_GROWTH, percentMax));
   }
 }
@@ -79,8 +86,8 @@ function limitYoungGeneration(): void {
 }
 
 /** Starts adapting V8's heap growth to the load. Call it once, when a broker process starts. */
-export function adaptHeapGrowth(): void {
-  const growth = new HeapGrowth();
+export function adaptHeapGrowth(memoryBytes: number = Infinity): void {
+  const growth = new HeapGrowth(memoryBytes);
   // A broker begins by loading its state.
   allow(BUSY_GROWTH);
   if (Number.parseInt(process.versions.node, 10) >= 24) limitYoungGeneration();

@@ -1,3 +1,4 @@
+import { budgetWithin } from '@relevo/base/memory-share';
 import type { Memory } from '@relevo/base/ports';
 
 /** The smallest buffer size that is pooled. Smaller buffers are cheaper to allocate anew. */
@@ -29,6 +30,12 @@ export class NodeMemory implements Memory {
   #free: ArrayBuffer[] = [];
   #freeBytes = 0;
   #emptying: NodeJS.Timeout | undefined;
+  #freeBytesMax = FREE_BYTES_MAX;
+
+  /** Keeps fewer unused buffers if the process may use only `memoryBytes`. */
+  fitInto(memoryBytes: number): void {
+    this.#freeBytesMax = budgetWithin(memoryBytes, FREE_BYTES_MAX);
+  }
 
   take(length: number): Uint8Array {
     if (!isReused(length)) return newBytes(length);
@@ -45,7 +52,7 @@ export class NodeMemory implements Memory {
     if (!isReused(length) || !(buffer instanceof ArrayBuffer)) return;
     this.#free.push(buffer);
     this.#freeBytes += buffer.byteLength;
-    while (this.#freeBytes > FREE_BYTES_MAX) {
+    while (this.#freeBytes > this.#freeBytesMax) {
       this.#freeBytes -= this.#free.shift()?.byteLength ?? 0;
     }
     if (this.#emptying === undefined) {

@@ -3,10 +3,10 @@
  * event loop's delay, because it would wake an idle process 100 times per second.
  */
 import { readdirSync } from 'node:fs';
-import { totalmem } from 'node:os';
 import { performance } from 'node:perf_hooks';
-import { getHeapStatistics } from 'node:v8';
 import { descriptorLimit } from './descriptor-budget.ts';
+import { heapLimitBytes } from './heap-limit.ts';
+import { memoryLimitBytes } from './memory-limit.ts';
 
 export interface ProcessMetric {
   readonly name: string;
@@ -41,7 +41,7 @@ export function processMetrics(): readonly ProcessMetric[] {
       name: 'process_memory_limit_bytes',
       help: 'Memory that the process may use: the limit of its container, or the memory of the machine.',
       type: 'gauge',
-      read: memoryLimit,
+      read: memoryLimitBytes,
     },
     {
       name: 'process_open_fds',
@@ -71,7 +71,7 @@ export function processMetrics(): readonly ProcessMetric[] {
       name: 'nodejs_heap_size_limit_bytes',
       help: 'Maximum heap size; the process ends if it needs more.',
       type: 'gauge',
-      read: () => getHeapStatistics().heap_size_limit,
+      read: heapLimitBytes,
     },
     {
       name: 'nodejs_external_memory_bytes',
@@ -97,12 +97,6 @@ function utilizationReader(): () => number {
     before = now;
     return utilization;
   };
-}
-
-/** Without a container limit, Node.js returns 0 or an impossibly large number. */
-function memoryLimit(): number {
-  const limit = process.constrainedMemory();
-  return limit > 0 ? Math.min(limit, totalmem()) : totalmem();
 }
 
 /** Counts the open file descriptors of this process. Returns 0 on systems without /proc. */

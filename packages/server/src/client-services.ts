@@ -270,6 +270,7 @@ function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
   const { payloadChecks } = built.schemas;
   const { component, internalTopics, ...services } = createRecordServices(config, {
     ...env,
+    memoryBytes: node.memoryBytes,
     access,
     fetchBudget,
     topics,

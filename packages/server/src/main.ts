@@ -3,6 +3,7 @@
  * shuts down cleanly on SIGTERM or SIGINT.
  */
 import { messageOf } from '@relevo/base/errors';
+import { MEMORY_BYTES_MIN } from '@relevo/base/memory-share';
 import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import { readConfig } from '@relevo/node/config/config-file';
@@ -12,10 +13,14 @@ import { StartError } from '@relevo/node/start-error';
 import type { ClientLimits } from '@relevo/runtime/client-limits';
 import { codecs } from '@relevo/runtime/compression';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
-import { heapLimitBytes } from '@relevo/runtime/heap-limit';
+import { chosenHeapBytes, heapLimitBytes } from '@relevo/runtime/heap-limit';
 import { ownAddresses } from '@relevo/runtime/host-addresses';
 import type { HttpServer } from '@relevo/runtime/http-server';
+import { logOutput } from '@relevo/runtime/log-output';
+import { memory } from '@relevo/runtime/memory';
+import { memoryLimitBytes } from '@relevo/runtime/memory-limit';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
+import { watchProcessEnd } from '@relevo/runtime/process-end';
 import { registryGet } from '@relevo/runtime/registry-get';
 import { sourceLogins } from '@relevo/runtime/source-logins';
 import {
@@ -52,10 +57,11 @@ export async function runBroker(
   let objectStore: ReturnType<typeof openStore>;
   let clientLimits: ClientLimits;
   let ports: ProcessPorts;
+  const memoryBytes = memoryLimitBytes();
   const warnings: string[] = [];
   const warn = (warning: string): void => void warnings.push(warning);
   try {
-    config = readConfig(configFile, { environment: process.env, flags }, warn);
+    config = readConfig(configFile, { environment: process.env, flags, memoryBytes }, warn);
     secrets = readSecrets(config, warn);
     objectStore = openStore(config);
     clientLimits = clientLimitsOf(config);
@@ -67,12 +73,19 @@ export async function runBroker(
       network: networkOptions(config),
     });
   } catch (error) {
-    process.stderr.write(`${printable(messageOf(error), '\n')}\n`);
+    printLast(printable(messageOf(error), '\n'));
     return EXIT.configuration;
   }
-  adaptHeapGrowth();
+  adaptHeapGrowth(memoryBytes);
+  memory.fitInto(memoryBytes);
   for (const reason of warnings)
     ports.logger.warn('the configuration should be corrected', { reason });
+  if (memoryBytes < MEMORY_BYTES_MIN) {
+    ports.logger.warn('too little memory: the broker may be killed under load', {
+      limitBytes: memoryBytes,
+      do: `give its container at least ${MEMORY_BYTES_MIN / 2 ** 20} MiB, and better 1 GiB`,
+    });
+  }
   const links = serviceLinksIn(process.env);
   if (links.length > 0) {
     ports.logger.warn('ignoring variables that Kubernetes sets for a service named relevo', {
@@ -84,7 +97,7 @@ export async function runBroker(
   ports.metrics
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
-  const stop = stopSignal(ports);
+  const end = watchProcessEnd(ports.logger);
   const prefetch = prefetchAddresses(config);
   const node = createNode(
     config,
@@ -96,7 +109,9 @@ export async function runBroker(
       sourceLogins,
       codecs,
       ipAddresses: ownAddresses(),
-      heapBytes: heapLimitBytes(),
+      // V8 allows a heap of 256 MiB however small the container is. In larger ones it takes half.
+      heapBytes: Math.min(heapLimitBytes(), chosenHeapBytes() ?? memoryBytes / 2),
+      memoryBytes,
     },
     {
       ...options,
@@ -118,6 +133,7 @@ export async function runBroker(
   } catch (error) {
     await stopNode(node, ports);
     ports.logger.flush();
+    end.explained();
     return reportFailure('cannot start', error);
   }
   if (objectStore !== undefined) {
@@ -125,7 +141,7 @@ export async function runBroker(
       ports.logger.error('archive.store does not work', { reason: messageOf(error) }),
     );
   }
-  const cause = await Promise.race([stop, fatal]);
+  const cause = await Promise.race([end.stopSignal, fatal]);
   const isFatal = cause instanceof StartError;
   const failed = isFatal && cause.kind !== 'decommissioned';
   ports.logger.info('stopping', {
@@ -133,7 +149,7 @@ export async function runBroker(
   });
   const forced = setTimeout(() => {
     ports.logger.error('the shutdown took too long: exiting now', { limitMs: FORCED_EXIT_MS });
-    ports.logger.flush();
+    end.explained();
     process.exit(EXIT.failed);
   }, FORCED_EXIT_MS);
   forced.unref();
@@ -142,9 +158,10 @@ export async function runBroker(
   if (isFatal && !failed) ports.logger.info('decommissioned', { reason: cause.message });
   else ports.logger.info('stopped');
   ports.logger.flush();
+  end.explained();
   if (failed) return reportFailure('has failed', cause);
   const isQuiet = !['debug', 'info'].includes(config['log.level']);
-  if (isFatal && isQuiet) process.stderr.write(`relevo: ${printable(cause.message)}\n`);
+  if (isFatal && isQuiet) printLast(`relevo: ${printable(cause.message)}`);
   return isClean ? EXIT.ok : EXIT.failed;
 }
 
@@ -171,33 +188,14 @@ async function stopNode(node: Node, ports: ProcessPorts): Promise<boolean> {
 /** Prints what is wrong and what to do as the last line, and returns the matching exit code. */
 function reportFailure(what: 'cannot start' | 'has failed', error: unknown): number {
   const bug = error instanceof TypeError && error.stack !== undefined;
-  process.stderr.write(`relevo: the broker ${what}: ${bug ? error.stack : messageOf(error)}\n`);
+  printLast(`relevo: the broker ${what}: ${bug ? error.stack : messageOf(error)}`);
   const configuration = error instanceof StartError && error.kind === 'configuration';
   return configuration ? EXIT.configuration : EXIT.failed;
 }
 
-/** Resolves with the name of the first SIGTERM or SIGINT; a second one ends the process at once. */
-function stopSignal(ports: ProcessPorts): Promise<string> {
-  process.on('uncaughtException', (error) => crash(error, ports));
-  process.on('unhandledRejection', (error) => crash(error, ports));
-  return new Promise((resolve) => {
-    let asked = false;
-    const ask = (signal: NodeJS.Signals): void => {
-      if (asked) process.exit(EXIT.failed);
-      asked = true;
-      resolve(signal);
-    };
-    process.on('SIGTERM', ask);
-    process.on('SIGINT', ask);
-  });
-}
-
-/**
- * Ends the process after an uncaught error. That is a bug: the data on disk is safe, but the state
- * in memory cannot be trusted.
- */
-function crash(error: unknown, ports: ProcessPorts): never {
-  ports.logger.error('crashed', { error });
-  ports.logger.flush();
-  process.exit(EXIT.failed);
+/** Prints a line on stderr before the exit, without hanging if nobody reads it. */
+function printLast(line: string): void {
+  const stderr = logOutput(2);
+  stderr.write(`${line}\n`);
+  stderr.flush();
 }

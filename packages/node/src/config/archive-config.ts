@@ -80,6 +80,7 @@ export const archiveRows = {
   },
   'archive.cache.bytes': {
     schema: integer(64 * KIB, SAFE_MAX).default(64 * MIB),
+    defaultText: '`67108864` (64 MiB); less below 1 GiB of memory',
     text: 'Memory for records that were read from the object store.',
   },
   'archive.gc.interval.ms': {

@@ -23,7 +23,7 @@ const EMPTY_LAST_DOCUMENT = /\n--- *(?:\n *(?:#.*)?)*$/;
  */
 export function readConfig(
   file: string | undefined,
-  sources: Pick<ConfigSources, 'environment' | 'flags'>,
+  sources: Pick<ConfigSources, 'environment' | 'flags' | 'memoryBytes'>,
   warn: (warning: string) => void = () => undefined,
 ): NodeConfig {
   const { environment = {}, flags = {} } = sources;

@@ -5,6 +5,7 @@
  */
 import { overDistance } from '@relevo/base/distance';
 import { parseHostPort } from '@relevo/base/host-port';
+import { budgetWithin } from '@relevo/base/memory-share';
 import { nearest } from '@relevo/base/nearest';
 import { z } from 'zod';
 import { CLIENT_PROTOCOLS } from './client-protocols.ts';
@@ -101,6 +102,8 @@ export interface ConfigSources {
   readonly flags?: Readonly<Record<string, string>>;
   /** The name of the configuration file, for error messages. */
   readonly fileName?: string;
+  /** The memory that the process may use, which the defaults of its budgets follow. Default: no limit. */
+  readonly memoryBytes?: number;
 }
 
 /** Merges the sources and checks all values; throws a ConfigError with all mistakes. */
@@ -131,6 +134,7 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
   const parser = 'controller.quorum.bootstrap.servers' in merged ? joinerSchema : schema;
   const parsed = parser.safeParse({
     ...distantTimeouts(merged),
+    ...budgetsWithin(sources.memoryBytes ?? Infinity),
     ...merged,
     ...sharedAddress(merged),
   });
@@ -211,6 +215,22 @@ function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<Node
     ...longer('controlled.shutdown.timeout.ms', 3 * extraMs),
   };
 }
+
+/** The settings that limit a use of memory, and whose defaults shrink in a small container. */
+const MEMORY_BUDGETS = [
+  'fetch.memory.max.bytes',
+  'archive.cache.bytes',
+  'log.cleaner.dedupe.buffer.size',
+  'log.young.bytes.max',
+] as const;
+
+const budgetsWithin = (memoryBytes: number): Partial<NodeConfig> =>
+  Object.fromEntries(
+    MEMORY_BUDGETS.map((key) => [
+      key,
+      budgetWithin(memoryBytes, SETTINGS[key].schema.parse(undefined)),
+    ]),
+  );
 
 /**
  * Expands `listener.any`, one address for all protocols, into each protocol's listener setting.

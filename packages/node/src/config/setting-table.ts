@@ -316,6 +316,7 @@ export const SETTINGS = {
   },
   'fetch.memory.max.bytes': {
     schema: integer(12 * 1024 * 1024, 2 ** 40).default(384 * 1024 * 1024),
+    defaultText: '`402653184` (384 MiB); less below 1 GiB of memory',
     text:
       'The memory for records on their way to consumers, of all protocols. As it fills, responses ' +
       'shrink. When it is full, reads wait, and consumers that leave a response unread for 3 s may ' +
@@ -397,6 +398,7 @@ export const SETTINGS = {
   },
   'log.cleaner.dedupe.buffer.size': {
     schema: integer(64 * KIB, 2 * GIB - 1).default(32 * MIB),
+    defaultText: '`33554432` (32 MiB); less below 1 GiB of memory',
     text:
       'The most memory that compaction uses to find the latest record of each key: 30 bytes per ' +
       'key. A log with more new keys needs several passes.',
@@ -442,6 +444,7 @@ export const SETTINGS = {
   },
   'log.young.bytes.max': {
     schema: integer(0, 1024 * MIB).default(JOURNAL_BYTES),
+    defaultText: '`33554432` (32 MiB); less below 1 GiB of memory',
     text:
       'How much new partitions together may keep in the journal before they get files of their ' +
       'own. Also the size of a journal file, up to 32 MiB, and the memory for appends that are not ' +

@@ -4,6 +4,7 @@
  * The total size of unacknowledged batches is limited per broker. Above the limit, `ProducerGate`
  * stops reading from connections, so that flow control slows their producers down.
  */
+import { budgetWithin } from '@relevo/base/memory-share';
 import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { ClientPartition } from '@relevo/node/peers/calls/records';
@@ -76,6 +77,8 @@ export interface ProducesDeps {
    * Limit for the bytes of unanswered batches, above which producers are paused. Default: 64 MiB.
    */
   readonly inFlightBytesMax?: number | undefined;
+  /** The memory that the process may use. Below 1 GiB, the default of `inFlightBytesMax` shrinks. */
+  readonly memoryBytes?: number | undefined;
 }
 
 export class Produces {
@@ -99,7 +102,8 @@ export class Produces {
 
   constructor(deps: ProducesDeps) {
     this.#deps = deps;
-    const bytesMax = deps.inFlightBytesMax ?? IN_FLIGHT_BYTES_MAX;
+    const bytesMax =
+      deps.inFlightBytesMax ?? budgetWithin(deps.memoryBytes ?? Infinity, IN_FLIGHT_BYTES_MAX);
     this.#inFlight = new ProducerGate(bytesMax, deps, deps.threadBudget?.usage);
     this.#appended = new ProducerGate(bytesMax, deps);
     const { metrics } = deps;

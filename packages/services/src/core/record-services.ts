@@ -21,6 +21,7 @@ import type { Topics } from './topics.ts';
 export interface RecordServicesDeps extends Ports, Required<Pick<ProducesDeps, 'checkFor'>> {
   readonly access: Access;
   readonly fetchBudget: FetchBudget;
+  readonly memoryBytes?: number | undefined;
   readonly topics: Topics;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
