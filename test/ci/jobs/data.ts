@@ -70,6 +70,24 @@ export const DATA: readonly Job[] = [
     about: TRANSPORT,
   }),
 
+  tests('long-clocks', [300, 0.5], 'long test/cluster/clocks/', {
+    guardsData,
+    about: [
+      'packages/base/src/{time-ports,expiry-clock,future-dates}',
+      'packages/node/src/{time/,archive/,metadata/expiry-keeper}',
+      '{packages/runtime/src/clock,test/cluster/clocks/}',
+    ],
+    needs: ['cc'],
+  }),
+  tests('long-host', [240, 0.6], 'long test/cluster/host/', {
+    guardsData,
+    about: [
+      'packages/runtime/src/{logger,disk,directory-lock,descriptor-budget,heap-limit,memory}',
+      'packages/{server/src/main,server/src/machine-setup,cli/src/commands/broker}',
+      'test/cluster/host/',
+    ],
+    needs: ['history', 'python'],
+  }),
   tests('long-stored-data', [260, 0.6], 'long test/cluster/upgrades/upgrade.', {
     guardsData,
     about: STORED_FORMATS,
