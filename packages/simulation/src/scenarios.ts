@@ -37,6 +37,7 @@ import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
 import { transactionsRun } from './scenarios/transactions.ts';
 import { truncationsRun } from './scenarios/truncations.ts';
+import { CLOCK_PROFILES, wrongClocksRun } from './scenarios/wrong-clocks.ts';
 import { PROFILES } from './swarm/profiles.ts';
 import { swarmRun } from './swarm/swarm-run.ts';
 import type { SwarmOptions } from './swarm/swarm-run.ts';
@@ -88,7 +89,8 @@ export type ScenarioName =
   | 'stale-reads'
   | 'swarm'
   | 'transactions'
-  | 'truncations';
+  | 'truncations'
+  | 'wrong-clocks';
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>> = {
   compaction: compactionRun,
@@ -133,6 +135,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   swarm: swarmRun,
   transactions: transactionsRun,
   truncations: truncationsRun,
+  'wrong-clocks': wrongClocksRun,
 };
 
 /** The names that `--profile` accepts. */
@@ -142,6 +145,7 @@ export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[
   'log-injuries': [UNSYNCED_TAILS],
   'replaced-leaders': Object.keys(REPLACEMENTS),
   swarm: Object.keys(PROFILES),
+  'wrong-clocks': Object.keys(CLOCK_PROFILES),
 };
 
 export const isScenario = (name: string): name is ScenarioName => Object.hasOwn(SCENARIOS, name);

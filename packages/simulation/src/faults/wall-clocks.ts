@@ -1,0 +1,46 @@
+/** The true time of a world, and how far the wall clocks of its nodes and its client are from it. */
+import { hostOf } from '../cluster/simulated-cluster.ts';
+import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
+import type { World } from '../world/world.ts';
+
+export const DAY_MS = 86_400_000;
+export const YEAR_MS: number = 365 * DAY_MS;
+const CLIENT = 'client';
+
+export class WallClocks {
+  readonly #world: World;
+  /** By host, how far its clock is ahead, apart from the small offset that each host has. */
+  readonly #errorsMs: Map<string, number>;
+  #passedMs = 0;
+
+  constructor(world: World, ids: readonly number[]) {
+    this.#world = world;
+    this.#errorsMs = new Map([CLIENT, ...ids.map(hostOf)].map((host) => [host, 0]));
+  }
+
+  get trueMs(): number {
+    return Math.floor(WALL_EPOCH_MS + this.#world.nowMs + this.#passedMs);
+  }
+
+  /** Sets the clocks of these nodes to `errorMs` after the true time. */
+  set(ids: readonly number[], errorMs: number): void {
+    for (const id of ids) this.#set(hostOf(id), errorMs);
+  }
+
+  setClient(errorMs: number): void {
+    this.#set(CLIENT, errorMs);
+  }
+
+  /** Lets true time pass in which nothing runs, as when all machines sleep. Monotonic clocks do not count it. */
+  pass(ms: number): void {
+    this.#world.note('fault', 'scenario', `${ms} ms pass`);
+    this.#passedMs += ms;
+    for (const host of this.#errorsMs.keys()) this.#world.process(host).clock.wallOffsetMs += ms;
+  }
+
+  #set(host: string, errorMs: number): void {
+    this.#world.note('fault', host, `the clock is off by ${errorMs} ms`);
+    this.#world.process(host).clock.wallOffsetMs += errorMs - (this.#errorsMs.get(host) ?? 0);
+    this.#errorsMs.set(host, errorMs);
+  }
+}
