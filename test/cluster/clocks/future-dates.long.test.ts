@@ -101,7 +101,7 @@ test('a back-off that is dated in the future ends, also after a restart, and a d
   const [ahead, back] = [() => clocks.setAll(DAY_MS), () => clocks.setAll(0)];
   const work = async (): Promise<void> => {
     for await (const job of relevo.queue({ group: 'workers', topics: ['jobs'] })) {
-      if (seen.push(`${job.value} ${job.attempt}`) === 3) return job.accept();
+      if (seen.push(`${String(job.value)} ${job.attempt}`) === 3) return job.accept();
       ahead();
       if (seen.length === 1) await job.release({ delayMs: 2_000 });
       else {
