@@ -12,6 +12,7 @@ import { DAMAGE_DRILLS } from './damage-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
 import { EXPIRY_DRILLS } from './expiry-drills.ts';
+import { FUTURE_DRILLS } from './future-drills.ts';
 import { GROUP_DRILLS } from './group-drills.ts';
 import { MOVE_DRILLS } from './move-drills.ts';
 import { MQTT_DRILLS } from './mqtt-drills.ts';
@@ -32,6 +33,7 @@ const SCRIPTS = [
   ARCHIVE_DRILLS,
   QUIET_DRILLS,
   EXPIRY_DRILLS,
+  FUTURE_DRILLS,
 ].flatMap((drills) => Object.entries(drills));
 
 export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);

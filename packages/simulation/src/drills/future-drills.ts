@@ -1,0 +1,147 @@
+/** Scripted clocks that nobody outvotes: a follower's is ahead, or all are wrong for a moment and leave dates in the future. */
+import { defined } from '@relevo/base/assert';
+import { storedLog } from '../checkers/log-recorder.ts';
+import { check } from '../cluster/run.ts';
+import { TOPIC } from '../workloads/workload.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+/** Less than a day, so that deletion does not pause. */
+const ERROR_MS = 12 * 3_600_000;
+/** Long enough for the nodes to take a new time, and for each deleter to run several times. */
+const WATCH_MS = 6_000;
+const LIFETIME_MS = 20_000;
+
+const settings = {
+  'default.replication.factor': '1',
+  'min.insync.replicas': '1',
+  'offsets.topic.replication.factor': '1',
+  'offsets.topic.num.partitions': '1',
+  'share.coordinator.state.topic.replication.factor': '1',
+  'share.coordinator.state.topic.num.partitions': '1',
+  'log.retention.check.interval.ms': '200',
+  'log.cleaner.backoff.ms': '200',
+  'log.cleaner.dedupe.buffer.size': '65536',
+  'backup.interval.ms': '0',
+  'backup.retention.ms': String(LIFETIME_MS),
+  'deleted.topic.retention.ms': String(LIFETIME_MS),
+};
+const ALONE = { hasOneVoter: true, booted: [0], settings };
+const PAIR = { ...ALONE, booted: [0, 1] };
+
+export const FUTURE_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'follower-ahead': { ...PAIR, run: followerAhead },
+  'future-point': { ...ALONE, hasStore: true, run: futurePoint },
+  'future-deletion': { ...ALONE, run: futureDeletion },
+  'future-back-off': { ...ALONE, run: futureBackoff },
+  'future-tick': { ...ALONE, run: futureTick },
+};
+
+async function setClock({ world, cluster }: Drill, id: number, aheadMs: number): Promise<void> {
+  world.note('fault', `broker ${id}`, `the clock is ${aheadMs} ms ahead`);
+  cluster.process(id).clock.wallOffsetMs = aheadMs;
+  await world.sleep(WATCH_MS);
+}
+
+async function restart(drill: Drill): Promise<void> {
+  await drill.kill(0);
+  await drill.boot(0);
+}
+
+async function followerAhead(drill: Drill): Promise<void> {
+  const { cluster, client } = drill;
+  await drill.createTopic([0, 1], { 'retention.ms': ERROR_MS / 2 });
+  const config = {
+    'cleanup.policy': 'compact',
+    'max.compaction.lag.ms': 100,
+    'delete.retention.ms': ERROR_MS / 2,
+  };
+  await client.admin.createTopic({ topic: 'table', assignment: [[0, 1]], config });
+  const producer = client.producer({ lingerMs: 0 });
+  for (const [key, value] of [
+    ['deleted', 'v'],
+    ['deleted', null],
+    ['kept', 'v'],
+  ] as const)
+    await producer.send({ topic: 'table', key, value });
+  const count = (topic: string): number =>
+    storedLog(cluster.replica(1), `${topic}-0`).flatMap(({ records }) => records).length;
+  await drill.until('the follower has compacted', () => count('table') === 2);
+
+  await setClock(drill, 1, ERROR_MS);
+  check(count(TOPIC) === drill.acknowledged, 'the follower has deleted records by its own clock');
+  check(count('table') === 2, 'the follower has dropped a tombstone by its own clock');
+  await setClock(drill, 0, ERROR_MS);
+  await drill.until('the follower deletes too', () => count(TOPIC) === 0 && count('table') === 1);
+}
+
+/** The controller never runs for as long as the point lives. */
+async function futurePoint(drill: Drill): Promise<void> {
+  const { world, cluster, client } = drill;
+  const { backups } = client.admin;
+  await drill.createTopic([0]);
+  await setClock(drill, 0, ERROR_MS);
+  const { id } = await backups.create();
+  await setClock(drill, 0, 0);
+  await restart(drill);
+  const last = await backups.create();
+  const { points } = await backups.list();
+  check(points.at(-1)?.id === last.id, 'the latest point is not the last one made');
+  check(cluster.image.points.has(id), 'the point has expired early');
+  for (let round = 0; round < 3; round++) {
+    await world.sleep(LIFETIME_MS / 2);
+    await restart(drill);
+  }
+  check(!cluster.image.points.has(id), 'the point from the future does not expire');
+}
+
+/** To a clock that is behind, a right date lies in the future too. */
+async function futureDeletion(drill: Drill): Promise<void> {
+  const { world, cluster, client } = drill;
+  await drill.createTopic([0]);
+  for (const topic of ['right', 'ahead']) await client.admin.createTopic({ topic, partitions: 1 });
+  await client.admin.deleteTopic('right');
+  await setClock(drill, 0, -ERROR_MS);
+  await setClock(drill, 0, 0);
+  check(cluster.image.hiddenTopics.size === 1, 'a clock that was behind has purged a topic early');
+  await setClock(drill, 0, ERROR_MS);
+  await client.admin.deleteTopic('ahead');
+  await setClock(drill, 0, 0);
+  await world.sleep(LIFETIME_MS);
+  check(cluster.image.hiddenTopics.size === 0, 'the topic from the future is not purged');
+}
+
+/** The broker that began the back-off is gone when the clock is back. */
+async function futureBackoff(drill: Drill): Promise<void> {
+  const { world, cluster, client } = drill;
+  await client.admin.createTopic({ topic: 'jobs', partitions: 1 });
+  await client.producer().send({ topic: 'jobs', value: 'v' });
+  const jobs = client.queue({ group: 'workers', topics: ['jobs'] })[Symbol.asyncIterator]();
+  const first = await drill.within('the job comes', jobs.next());
+  await setClock(drill, 0, ERROR_MS);
+  const releasedMs = world.nowMs;
+  await defined(first.done === true ? undefined : first.value, 'a job').release({
+    delayMs: WATCH_MS,
+  });
+  await drill.kill(0);
+  cluster.process(0).clock.wallOffsetMs = 0;
+  await drill.boot(0);
+  await drill.within('the back-off from the future ends', jobs.next());
+  check(world.nowMs - releasedMs >= WATCH_MS, 'the back-off has ended early');
+}
+
+async function futureTick(drill: Drill): Promise<void> {
+  const { admin } = drill.client;
+  await admin.createTopic({ topic: 'ticks', partitions: 1 });
+  await drill.client
+    .producer()
+    .schedule({ topic: 'ticks', value: 'v' }, { name: 's', everyMs: 1_000 });
+  const written = async (): Promise<number | undefined> =>
+    (await admin.listOffsets({ topic: 'ticks' }))[0]?.offset;
+  await setClock(drill, 0, ERROR_MS);
+  await setClock(drill, 0, 0);
+  const before = await written();
+  await drill.world.sleep(WATCH_MS);
+  check((await written()) === before, 'the schedule repeats ticks');
+  const [schedule] = await admin.schedules.list();
+  check(schedule?.problem !== undefined, 'the schedule waits in silence');
+}
