@@ -7,13 +7,13 @@ import { messageOf } from '@relevo/base/errors';
 import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
 import { isSettled } from '@relevo/base/ports';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { NoteRun } from '@relevo/controller/commands';
 import { nextRun, pauseOf, recordsRuns } from '@relevo/controller/expiry-pause';
 import type { RunTime } from '@relevo/controller/expiry-pause';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LastRun } from '@relevo/controller/parts/expiry';
 import type { Component } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
-import type { ControllerService } from '../controller/controller-service.ts';
 
 const REVIEW_EVERY_MS = 1000;
 /** How often the log repeats that deletion is paused. */
@@ -22,7 +22,13 @@ const REMINDER_MS = 3_600_000;
 export interface ExpiryKeeperDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
-  readonly controller: () => Pick<ControllerService, 'execute' | 'isActive'> | undefined;
+  readonly controller: () => Recorder | undefined;
+}
+
+/** This node's controller. */
+interface Recorder {
+  isActive(): boolean;
+  execute(command: NoteRun): Promise<unknown>;
 }
 
 export class ExpiryKeeper implements ExpiryClock, Component {
