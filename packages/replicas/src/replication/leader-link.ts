@@ -64,7 +64,7 @@ export class LeaderLink {
   readonly address: string;
   readonly deps: LeaderLinkDeps;
   readonly outbox: FollowerOutbox;
-  /** The time that the leader has last told. Infinity if it is too old to tell it; undefined before its first data. */
+  /** The time that the leader has last told. Infinity if it is too old to tell it; undefined before a stream's first data. */
   leaderWallMs: number | undefined;
   readonly #followed = new Map<Partition, FollowedLog>();
   readonly #byHandle = new Map<number, FollowedLog>();
@@ -285,8 +285,9 @@ export class LeaderLink {
   #receive(message: LeaderMessage): void {
     this.#lastMessageMs = this.deps.clock.monotonicMs();
     if (message.hello !== undefined) this.#attempts = 0;
+    if (message.hello !== undefined) this.leaderWallMs = undefined;
     if (message.wallMs > 0) this.leaderWallMs = message.wallMs;
-    else if (message.parts.length > 0) this.leaderWallMs = Infinity;
+    else if (message.parts.length > 0) this.leaderWallMs ??= Infinity;
     this.outbox.received(message);
     if (message.pace > 0) {
       this.deps.metrics.moveBytesIn.add(bytesOf(message.parts));

@@ -158,6 +158,7 @@ export class ReplicationSession {
   /** How often a high watermark or log start has moved since `#watermarkTimer` was set. */
   #watermarkMoves = 0;
   #watermarksNotBeforeMs = 0;
+  #hasToldTime = false;
   #sentSinceAlive = false;
   #aliveTimer: TimerHandle | undefined;
 
@@ -361,7 +362,10 @@ export class ReplicationSession {
     this.#partBytes += bytes;
   }
 
-  get #wallMs(): number {
+  /** Returns the time for a message, or 0 if it was told since the last keep-alive was due. */
+  #timeToTell(): number {
+    if (this.#hasToldTime) return 0;
+    this.#hasToldTime = true;
     return Math.floor(this.#deps.clock.wallMs());
   }
 
@@ -372,7 +376,7 @@ export class ReplicationSession {
       parts: this.#parts,
       pace: this.#pace,
       awaited: [],
-      wallMs: this.#wallMs,
+      wallMs: this.#timeToTell(),
     };
     this.#deps.metrics.replicationBytesOut.add(this.#partBytes);
     this.#parts = [];
@@ -501,7 +505,9 @@ export class ReplicationSession {
 
   readonly #alive = (): void => {
     if (this.#closed) return;
-    if (!this.#sentSinceAlive) this.#deps.stream.send(leaderMessage({ wallMs: this.#wallMs }));
+    this.#hasToldTime = false;
+    if (!this.#sentSinceAlive)
+      this.#deps.stream.send(leaderMessage({ wallMs: this.#timeToTell() }));
     this.#sentSinceAlive = false;
     this.#aliveTimer = this.#deps.timers.after(ALIVE_INTERVAL_MS, this.#alive);
   };

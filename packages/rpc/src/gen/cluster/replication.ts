@@ -533,7 +533,9 @@ export interface LeaderMessage {
    * Clients wait until the follower subscribes to these partitions, so it opens their logs next. Older brokers ignore it.
    */
   readonly awaited: readonly PartitionKey[];
-  /** The leader's time, in messages with parts and in keep-alives. 0 from older brokers. */
+  /**
+   * The leader's time, with the first parts and then about once a second. Else 0, as always from older brokers.
+   */
   readonly wallMs: number;
 }
 
