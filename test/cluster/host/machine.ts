@@ -90,7 +90,7 @@ export async function loneBroker(settings: ClusterOptions['settings'] = {}) {
 export interface Running {
   readonly child: ChildProcess;
   /** What the process has written to the streams that are pipes. */
-  output(): string;
+  readonly output: () => string;
   /** Waits for the end, and returns the exit code or the signal. */
   ended(): Promise<number | string>;
 }
