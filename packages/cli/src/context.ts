@@ -45,7 +45,7 @@ export interface Host extends Streams {
   exitCode: ExitCode;
   /**
    * For commands that run until they are stopped. From then on stdout and stderr are a log, which drops what it
-   * cannot write, and `nohup` protects the command. Call it before reading `signal`.
+   * cannot write, and `nohup` protects the command.
    */
   runAsService?(): void;
 }
