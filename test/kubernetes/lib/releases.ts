@@ -2,6 +2,8 @@
 import { NODES, api, createStorage, list, run, switchNode, type Resource } from './kubernetes.ts';
 import { DNS_SETTINGS, Release } from './release.ts';
 
+export const SHARED_VALUES = { zones: { rackFrom: 'node' }, settings: DNS_SETTINGS };
+
 export class Releases {
   readonly #logsFolder: string;
   #current: Release | undefined;
@@ -15,7 +17,7 @@ export class Releases {
   async shared(): Promise<Release> {
     if (this.#shared !== undefined) return this.#shared;
     const release = await this.fresh();
-    await release.install({ zones: { rackFrom: 'node' }, settings: DNS_SETTINGS });
+    await release.install(SHARED_VALUES);
     await release.healthy();
     this.#shared = release;
     return release;

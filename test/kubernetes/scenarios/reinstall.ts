@@ -2,29 +2,15 @@
 import assert from 'node:assert/strict';
 import { eventually } from '../lib/kubernetes.ts';
 import { underLoad } from '../lib/load.ts';
-import { DNS_SETTINGS } from '../lib/release.ts';
-import type { Releases } from '../lib/releases.ts';
+import { SHARED_VALUES, type Releases } from '../lib/releases.ts';
 
+/** After the other scenarios of the shared release, its volumes have seen restarts, scaling, a rollback and a drain. */
 export async function reinstall(releases: Releases): Promise<void> {
-  const release = await releases.fresh();
-  const values = { settings: DNS_SETTINGS };
-  await release.install(values);
-  await release.healthy();
-  const load = await underLoad(release, async () => {
-    const settings = { 'log.retention.ms': '86400000' };
-    for (const change of [{ settings }, { replicas: 4 }, { replicas: 3 }]) {
-      await release.upgrade(change);
-      await release.healthy();
-    }
-    await release.helm('rollback', '1');
-    await release.healthy();
-    const { nodeName } = (await release.pod(0)).spec;
-    await release.kubectl('drain', nodeName, '--delete-emptydir-data');
-    await release.kubectl('uncordon', nodeName);
-  });
+  const release = await releases.shared();
+  const load = await underLoad(release, (running) => running.flows());
 
   const installAgain = async (): Promise<void> => {
-    await release.install(values);
+    await release.install(SHARED_VALUES);
     // A failure here means that the StatefulSet controller is backing off. A later one is the brokers'.
     await eventually(
       'Kubernetes to create three new pods',

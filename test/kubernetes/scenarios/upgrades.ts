@@ -43,12 +43,12 @@ export async function typo(releases: Releases): Promise<void> {
   });
 }
 
+/** A pod whose node is drained cannot leave its volume, and upgrades are refused until it is back. */
 export async function unschedulablePod(releases: Releases): Promise<void> {
   const release = await releases.shared();
   await underLoad(release, async (load) => {
     const { nodeName } = (await release.pod(0)).spec;
-    await release.kubectl('cordon', nodeName);
-    await release.deletePod(0);
+    await release.kubectl('drain', nodeName, '--delete-emptydir-data');
     await eventually('pod 0 to find no node', async () => whyUnscheduled(await release.pod(0)));
     const refusal = await refused(release, () =>
       release.upgrade({ settings: { 'log.retention.ms': '86400000' } }),
