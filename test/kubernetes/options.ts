@@ -1,22 +1,23 @@
 /** The options of `npm run suite -- kubernetes`, which README.md explains. */
 import { parseArgs } from 'node:util';
 
+/** In the order in which they run. Those up to `reinstall` share one release. */
 export const SCENARIO_NAMES = [
   'install',
   'changed-setting',
+  'console',
   'deleted-pod',
   'killed-container',
   'dead-node',
   'scale-and-lost-zone',
   'typo',
   'unschedulable-pod',
+  'reinstall',
   'affinity',
   'outside-and-workers',
   'restore',
   'upgrade',
-  'reinstall',
   'first-release',
-  'console',
   'tls',
 ] as const;
 export type ScenarioName = (typeof SCENARIO_NAMES)[number];
@@ -40,8 +41,9 @@ export function readOptions(): Options {
   for (const name of ['restarts', 'dns-ttl'] as const)
     if (!/^\d+$/.test(values[name])) throw new Error(`--${name} must be a whole number`);
   const restarts = Number(values.restarts);
+  const chosen = values.only?.split(',').map(scenarioNamed) ?? (restarts > 0 ? [] : SCENARIO_NAMES);
   return {
-    scenarios: values.only?.split(',').map(scenarioNamed) ?? (restarts > 0 ? [] : SCENARIO_NAMES),
+    scenarios: SCENARIO_NAMES.filter((name) => chosen.includes(name)),
     restarts,
     dnsTtlSeconds: Number(values['dns-ttl']),
     keepsCluster: values.keep,

@@ -9,7 +9,7 @@ import { deadNode, killedContainer, scaleAndLostZone } from './scenarios/faults.
 import { firstRelease, forwardedConsole, tlsAndLogins } from './scenarios/guide.ts';
 import { affinity, install, outsideAndWorkers } from './scenarios/installs.ts';
 import { reinstall } from './scenarios/reinstall.ts';
-import { plannedRestarts } from './scenarios/restarts.ts';
+import { changedSetting, plannedRestarts } from './scenarios/restarts.ts';
 import { restore } from './scenarios/restore.ts';
 import { typo, unschedulablePod, upgrade } from './scenarios/upgrades.ts';
 
@@ -17,7 +17,7 @@ type Scenario = (releases: Releases) => Promise<void>;
 
 const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   install,
-  'changed-setting': plannedRestarts({ upgrades: 1, deletions: 0 }),
+  'changed-setting': changedSetting,
   'deleted-pod': plannedRestarts({ upgrades: 0, deletions: 1 }),
   'killed-container': killedContainer,
   'dead-node': deadNode,

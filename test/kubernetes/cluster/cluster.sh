@@ -35,13 +35,12 @@ down() {
 }
 
 load() {
-  local socket loaded
+  local loaded
   loaded="$1 $(docker image inspect --format '{{.Id}}' "$1")"
   if grep -qsxF "$loaded" "$state/images"; then return; fi
   docker save --output "$state/image.tar" "$1"
-  for socket in "$state"/node-*/containerd.sock; do
-    ctr --address "$socket" --namespace k8s.io images import "$state/image.tar" >/dev/null
-  done
+  printf '%s\0' "$state"/node-*/containerd.sock |
+    xargs -0 -P $nodes -I {} ctr --address {} --namespace k8s.io images import "$state/image.tar" >/dev/null
   rm "$state/image.tar"
   echo "$loaded" >>"$state/images"
 }

@@ -34,7 +34,7 @@ export function currentImage(): string {
 export function previousImage(): string {
   if (PREVIOUS_IMAGE !== undefined) return namedByContent(PREVIOUS_IMAGE);
   throw new Error(
-    "the scenario upgrade needs an earlier release's image: set PREVIOUS_IMAGE, or run .ci/run kubernetes-upgrade",
+    "the scenario upgrade needs an earlier release's image: set PREVIOUS_IMAGE, or run .ci/run kubernetes",
   );
 }
 

@@ -8,6 +8,17 @@ import type { Releases } from '../lib/releases.ts';
 /** A write of the SDK may take longer only if one of librdkafka does too. */
 const WRITE_MS_MAX = 1000;
 
+/** The setting is the one that the page's console needs, so the scenario `console` restarts nothing after this one. */
+export async function changedSetting(releases: Releases): Promise<void> {
+  const release = await releases.shared();
+  let noticed = 0;
+  await underLoad(release, async (load) => {
+    const begin = () => release.type('api=true');
+    noticed = await measure(release, load, helmUpgrade(begin));
+  });
+  assertUnnoticed(noticed);
+}
+
 /** An upgrade restarts three brokers, and a deletion one. */
 export const plannedRestarts =
   ({ upgrades, deletions }: { upgrades: number; deletions: number }) =>
@@ -18,11 +29,7 @@ export const plannedRestarts =
       for (let round = 0; round < upgrades; round++) {
         const settings = { 'log.retention.ms': String(Date.now()) };
         const begin = () => release.upgrade({ settings });
-        noticed += await measure(release, load, {
-          name: 'helm upgrade',
-          brokers: [2, 1, 0],
-          begin,
-        });
+        noticed += await measure(release, load, helmUpgrade(begin));
       }
       for (let round = 0; round < deletions; round++) {
         // Every other deletion hits the active controller.
@@ -31,8 +38,11 @@ export const plannedRestarts =
         noticed += await measure(release, load, { name: 'delete pod', brokers: [broker], begin });
       }
     });
-    assert.equal(noticed, 0, `${noticed} restarts held up the SDK or fenced a healthy broker`);
+    assertUnnoticed(noticed);
   };
+
+const assertUnnoticed = (noticed: number): void =>
+  assert.equal(noticed, 0, `${noticed} restarts held up the SDK or fenced a healthy broker`);
 
 interface Change {
   readonly name: string;
@@ -41,18 +51,26 @@ interface Change {
   readonly begin: () => Promise<unknown>;
 }
 
+const helmUpgrade = (begin: Change['begin']): Change => ({
+  name: 'helm upgrade',
+  brokers: [2, 1, 0],
+  begin,
+});
+
 /** Prints a line for each restart, which lasts until the next pod is told to stop. Returns how many were noticed. */
 async function measure(release: Release, load: Load, change: Change): Promise<number> {
   const [before, pods] = [await release.healthy(), await release.pods()];
   const startsMs = [Date.now()];
-  await change.begin();
-  for (const broker of change.brokers.slice(1)) {
-    await eventually(`pod ${broker} to stop`, async () => {
-      const { uid, deletionTimestamp } = (await release.pod(broker)).metadata;
-      return deletionTimestamp !== undefined || uid !== pods[broker]?.metadata.uid;
-    });
-    startsMs.push(Date.now() - POLL_MS);
-  }
+  const noteStops = async (): Promise<void> => {
+    for (const broker of change.brokers.slice(1)) {
+      await eventually(`pod ${broker} to stop`, async () => {
+        const { uid, deletionTimestamp } = (await release.pod(broker)).metadata;
+        return deletionTimestamp !== undefined || uid !== pods[broker]?.metadata.uid;
+      });
+      startsMs.push(Date.now() - POLL_MS);
+    }
+  };
+  await Promise.all([change.begin(), noteStops()]);
   await release.healthy();
   await load.flows();
   startsMs.push(Date.now());
