@@ -37,8 +37,11 @@ const courseOf = (outcome: Outcome | undefined): string | undefined =>
   outcome?.figures?.fingerprint ?? outcome?.failure?.message;
 
 const runAll = (jobs: readonly Job[], node: string | undefined): Promise<Map<Job, Outcome>> =>
-  withWorker(async (run) => {
-    const outcomes = new Map<Job, Outcome>();
-    for (const job of jobs) outcomes.set(job, await run(job));
-    return outcomes;
-  }, node);
+  withWorker(
+    async (run) => {
+      const outcomes = new Map<Job, Outcome>();
+      for (const job of jobs) outcomes.set(job, await run(job));
+      return outcomes;
+    },
+    { node },
+  );

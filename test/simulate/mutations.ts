@@ -29,7 +29,7 @@ export async function runMutations(options: Options): Promise<boolean> {
   }
   const outcomes = new Map<string, Promise<Outcome>>();
   let caught = 0;
-  await inWorkers(jobs, chosen.values(), async (mutation, run) => {
+  const tryOut = async (mutation: Mutation, run: RunJob): Promise<void> => {
     const { name, listedIn, caughtBy } = mutation;
     try {
       const seed = await catchingSeed(mutation, cached(run, outcomes), repin ? options.seeds : 0);
@@ -40,7 +40,8 @@ export async function runMutations(options: Options): Promise<boolean> {
     } catch (error) {
       console.log(`${name.padEnd(36)} NOT CAUGHT: ${messageOf(error)}`);
     }
-  });
+  };
+  await inWorkers(jobs, chosen.values(), tryOut, { mutations: chosen });
   console.log(`${caught} of ${chosen.length} matching mutations are caught`);
   if (caught < chosen.length && !repin)
     console.log('after a change of timing, "npm run simulate -- --repin" finds new seeds');

@@ -1,16 +1,15 @@
 /** Runs jobs in other processes. If one crashes or hangs, its seed has failed, and the next job gets a new process. */
 import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
-import { rmSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { setFlagsFromString } from 'node:v8';
-import { defined } from '@relevo/base/assert';
 import { failedOutcome, runJob } from '@relevo/simulation/tools/job';
 import type { Job, Outcome, RunJob } from '@relevo/simulation/tools/job';
-import { bundleSimulator } from '../../scripts/bundle-simulator.mjs';
+import { MUTATION_VARIABLE } from '../../scripts/bundle-simulator.mjs';
 import { readRecorded, recordingsIn } from '../upgrade/recorded-cluster.ts';
 import type { RecordedCluster } from '../upgrade/recorded-cluster.ts';
-import { allMutations, mutatedSources } from './mutation-list.ts';
+import { MutantPrograms } from './mutant-programs.ts';
+import type { Mutation } from './mutation-list.ts';
 
 export const WORKER_ARGUMENT = '--worker';
 /**
@@ -34,50 +33,39 @@ export function serveJobs(): void {
   );
 }
 
-/** Gives `body` a worker for one job at a time. `node`: the path of its Node.js binary. */
+interface WorkerOptions {
+  /** The path of the worker's Node.js binary. Default: that of this process. */
+  readonly node?: string | undefined;
+  /** The mutations that the jobs will name. They share one bundle, which takes longer to make than most seeds to run. */
+  readonly mutations?: readonly Mutation[];
+}
+
+/** Gives `body` a worker for one job at a time. */
 export async function withWorker<Result>(
   body: (run: RunJob) => Promise<Result>,
-  node: string = process.execPath,
+  { node = process.execPath, mutations = [] }: WorkerOptions = {},
 ): Promise<Result> {
   let plain: ChildProcess | undefined;
-  let mutant: Mutant | undefined;
-  const running = (child: ChildProcess | undefined, program: string): ChildProcess =>
-    child?.connected === true && !child.killed ? child : start(program, node);
+  let mutant: { readonly name: string; readonly child: ChildProcess } | undefined;
+  const programs = new MutantPrograms(mutations);
   try {
     return await body(async (job) => {
-      if (job.mutation === undefined) {
-        plain = running(plain, process.argv[1] ?? '');
+      const name = job.mutation;
+      if (name === undefined) {
+        if (plain === undefined || !isRunning(plain)) plain = start(process.argv[1] ?? '', node);
         return ask(plain, job);
       }
-      if (mutant?.name !== job.mutation) {
-        discard(mutant);
-        mutant = await bundleMutant(job.mutation);
+      if (mutant?.name !== name || !isRunning(mutant.child)) {
+        mutant?.child.kill('SIGKILL');
+        mutant = { name, child: start(await programs.with(name), node, name) };
       }
-      mutant.child = running(mutant.child, mutant.program);
       return ask(mutant.child, job);
     });
   } finally {
     plain?.kill('SIGKILL');
-    discard(mutant);
+    mutant?.child.kill('SIGKILL');
+    programs.delete();
   }
-}
-
-/** A bundle of the simulator with one mutation, and the process that runs it. */
-interface Mutant {
-  readonly name: string;
-  readonly program: string;
-  child?: ChildProcess;
-}
-
-async function bundleMutant(name: string): Promise<Mutant> {
-  const mutation = allMutations().find((one) => one.name === name);
-  const replaced = mutatedSources(defined(mutation, `mutation ${name}`));
-  return { name, program: await bundleSimulator(process.cwd(), replaced) };
-}
-
-function discard(mutant: Mutant | undefined): void {
-  mutant?.child?.kill('SIGKILL');
-  if (mutant !== undefined) rmSync(mutant.program, { force: true });
 }
 
 /** Handles the items in order, with up to `jobs` workers at once. */
@@ -85,16 +73,20 @@ export async function inWorkers<Item>(
   jobs: number,
   items: IterableIterator<Item>,
   handle: (item: Item, run: RunJob) => Promise<void>,
+  options: WorkerOptions = {},
 ): Promise<void> {
   const work = async (run: RunJob): Promise<void> => {
     for (const item of items) await handle(item, run);
   };
-  await Promise.all(Array.from({ length: jobs }, () => withWorker(work)));
+  await Promise.all(Array.from({ length: jobs }, () => withWorker(work, options)));
 }
 
-const start = (program: string, execPath: string): ChildProcess =>
+const isRunning = (child: ChildProcess): boolean => child.connected && !child.killed;
+
+const start = (program: string, execPath: string, mutation?: string): ChildProcess =>
   fork(program, [WORKER_ARGUMENT], {
     execPath,
+    env: { ...process.env, [MUTATION_VARIABLE]: mutation },
     // Most objects of a run die young.
     execArgv: [...process.execArgv, '--max-semi-space-size=64'],
   });
