@@ -34,6 +34,7 @@ import {
   GIT_INSTALL_TIMEOUT_MS,
   bytesIn,
   gitAddress,
+  keepPackageFromGit,
   must,
   renamed,
   report,
@@ -176,6 +177,7 @@ async function installFromGit(): Promise<string> {
   const { stdout } = await installing;
   cancel();
   report(`npm install git+URL: ${stdout.trim()}`);
+  keepPackageFromGit(project);
   return project;
 }
 

@@ -1,6 +1,6 @@
 /** What the checks of the published packages have in common. */
 import { spawnSync } from 'node:child_process';
-import { readdirSync, statSync } from 'node:fs';
+import { mkdirSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { environmentForDownloads } from '../../lib/extra-authorities.ts';
@@ -22,6 +22,14 @@ export function gitAddress(home: string): string {
   run(ROOT, [...git, 'add', '--all']);
   run(ROOT, [...git, ...author, 'commit', '--no-gpg-sign', '--message', 'test']);
   return `git+${pathToFileURL(repository).href}`;
+}
+
+/** Packs what npm has built for `project` from git into `dist/from-git`, so that the bundlers need no second build. */
+export function keepPackageFromGit(project: string): void {
+  const folder = join(ROOT, 'dist', 'from-git');
+  mkdirSync(folder, { recursive: true });
+  const tar = ['tar', '-czf', join(folder, 'relevo.tgz'), '--exclude=relevo/node_modules'];
+  run(join(project, 'node_modules'), [...tar, 'relevo']);
 }
 
 /** Runs a command to its end and returns all that it prints. Throws if it fails. */

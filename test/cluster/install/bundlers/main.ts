@@ -3,7 +3,8 @@
  *
  * Deploys `service.mjs` as users do: bundled by esbuild, webpack and Next.js, on Bun and Deno, and
  * installed by pnpm or without native code. Each deployment runs against a real broker. Relevo comes
- * from fresh tarballs, from those in a folder, or from git.
+ * from fresh tarballs, from those in a folder, or from git. The suite `packages` leaves its own
+ * in `dist`, and its build from git in `dist/from-git`, which is for --git --tarballs.
  */
 import {
   cpSync,
@@ -65,7 +66,7 @@ Object.assign(process.env, {
 const tools = required('bundlers', fromNpm('', ...TOOLS))[2];
 const tool = (name: string): string => join(tools, 'node_modules', '.bin', name);
 const names = values.git ? ['relevo'] : ['@relevo/client', '@relevo/streams'];
-const packages = values.git ? [gitAddress(home)] : tarballs();
+const packages = values.git && values.tarballs === undefined ? [gitAddress(home)] : tarballs();
 const project = newProject();
 const installMs = values.git ? GIT_INSTALL_TIMEOUT_MS : COMMAND_TIMEOUT_MS;
 report(run(project, [...INSTALL, PROTOBUF, ...NEXT, ...packages], {}, installMs).trim());
@@ -210,10 +211,11 @@ function expectIn(output: string, ...texts: string[]): void {
   for (const text of texts) must(output.includes(text), `"${text}" is missing in: ${output}`);
 }
 
-/** The paths of the client and of streams. */
+/** The paths of the client and of streams, or that of the package from git. */
 function tarballs(): string[] {
   if (values.tarballs === undefined) run(ROOT, 'npm run pack');
   const folder = resolve(ROOT, values.tarballs ?? 'dist');
+  if (values.git) return [join(folder, 'relevo.tgz')];
   const files = readdirSync(folder).filter((name) => /^relevo-(client|streams)-.*tgz$/.test(name));
   return files.toSorted().map((name) => join(folder, name));
 }
