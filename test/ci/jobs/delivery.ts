@@ -17,10 +17,11 @@ const ADDRESSES = [
   'packages/node/src/lifecycle/{address-change,reachability}',
   'packages/{runtime/src/host-addresses,quorum/src/address-book}',
 ];
+const BUNDLERS_ON_GIT = 'bundlers --git --tarballs dist/from-git';
 
 export const DELIVERY: readonly Job[] = [
-  // Kubernetes and its pods fill two cores, and a broker that gets no CPU time is fenced.
-  suite('kubernetes', [1100, 'all'], 'kubernetes', {
+  // It needs about one core on average. The rest is for starting pods, because a broker without CPU time is fenced.
+  suite('kubernetes', [950, 1.5], 'kubernetes', {
     formerNames: ['restarts', 'faults', 'values', 'reinstall', 'guide', 'upgrade'].map(
       (part) => `kubernetes-${part}`,
     ),
@@ -75,12 +76,9 @@ export const DELIVERY: readonly Job[] = [
     covers: ALL,
     occupies: TARBALLS,
   }),
-  suite('bundlers-git', [290, 1.2], 'bundlers --git', {
-    about: [...PACKING, 'scripts/bootstrap', 'test/cluster/install/bundlers/'],
-    needs: ['node-24'],
-    covers: ALL,
-  }),
-  suite('packages-node-24', [540, 0.9], 'packages', {
+  // The bundlers get the package that the first suite has installed from git.
+  suite('packages-node-24', [690, 1], `packages && npm run suite -- ${BUNDLERS_ON_GIT}`, {
+    formerNames: ['bundlers-git'],
     about: [...PACKING, 'scripts/bootstrap', 'package-lock.json', 'test/cluster/install/'],
     needs: ['micromamba', 'node-24'],
     covers: ALL,

@@ -33,5 +33,5 @@ export const GATE: readonly Job[] = [
   }),
   simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),
   simulate('swarm', [60, 'spare'], '--scenario swarm --seeds 10'),
-  simulate('some-mutations', [40, 'spare'], '--mutations --every 20'),
+  simulate('some-mutations', [28, 'spare'], '--mutations --every 20'),
 ];

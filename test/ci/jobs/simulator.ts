@@ -11,7 +11,7 @@ export const SIMULATOR_ITSELF: readonly Job[] = [
   }),
   // The hour runs the mutations of changed source. A changed checker may miss any of them.
   ...Array.from({ length: PARTS }, (_, at) =>
-    simulate(`mutations-${at + 1}`, [290, 'spare'], `--mutations --part ${at + 1}/${PARTS}`, {
+    simulate(`mutations-${at + 1}`, [195, 'spare'], `--mutations --part ${at + 1}/${PARTS}`, {
       about: ['packages/simulation/src/checkers/', 'scripts/bundle-simulator'],
     }),
   ),
