@@ -4,7 +4,8 @@
  *
  *     files, nodes, clients   a new client is refused once they have 896 together
  *     newcomers               64 more; beyond that, the oldest one is closed
- *     the rest                64 for new files, and for connections that this process opens
+ *     further files           32 more; beyond that, the newest client is closed
+ *     the rest                32 for connections that this process opens, and for directories
  *
  * A newcomer is a connection that has asked for neither a client's nor a node's service. Every
  * connection begins as one, and probes stay so. That is why nodes and probes get in while clients do not.
@@ -12,7 +13,7 @@
 import { subscribe } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { openFileCount } from './disk.ts';
+import { openFileCount, openListeners } from './disk.ts';
 import { hostOf } from './proxy-header.ts';
 
 /** What Node.js, the listeners and the disk's spare descriptors take. */
@@ -58,6 +59,7 @@ export class DescriptorBudget {
     this.limit = limit;
     this.#reserve = Math.floor(Math.min(Math.max(limit * RESERVE_SHARE, RESERVE_MIN), RESERVE_MAX));
     this.#onClosed = onClosed;
+    openListeners.add(() => this.#makeRoom());
     subscribe('net.server.socket', (message) =>
       this.#accepted((message as { socket: Socket }).socket),
     );
@@ -107,15 +109,27 @@ export class DescriptorBudget {
       if (this.#byPeer.get(peer) === socket) this.#byPeer.delete(peer);
       for (const kind of [this.#newcomers, this.#clients, this.#nodes]) kind.delete(socket);
     });
-    const room = Math.max(0, this.clientsMax - this.#clients.size) + this.#reserve / 2;
+    this.#makeRoom();
+  }
+
+  #makeRoom(): void {
+    const { clientsMax } = this;
+    const room = Math.max(0, clientsMax - this.#clients.size) + this.#reserve / 2;
     for (const oldest of this.#newcomers) {
-      if (this.#newcomers.size <= room) return;
-      // This frees the descriptor at once, before the next connection is accepted.
-      this.#newcomers.delete(oldest.destroy());
-      this.#onClosed(
-        `a new connection was closed: the broker may open only ${this.limit} files (ulimit -n)`,
-      );
+      if (this.#newcomers.size <= room) break;
+      this.#close(this.#newcomers, oldest);
     }
+    const kept = Math.ceil(clientsMax + this.#reserve / 4);
+    if (this.#clients.size <= kept) return;
+    for (const newest of [...this.#clients].slice(kept)) this.#close(this.#clients, newest);
+  }
+
+  /** Frees the descriptor at once, before the next connection is accepted. */
+  #close(kind: Set<Socket>, socket: Socket): void {
+    kind.delete(socket.destroy());
+    this.#onClosed(
+      `a connection was closed: the broker may open only ${this.limit} files (ulimit -n)`,
+    );
   }
 }
 

@@ -55,6 +55,9 @@ const openFiles = new Map<number, number | undefined>();
 /** How many files of all disks of this process are open. */
 export const openFileCount = (): number => openFiles.size;
 
+/** Called after each open of a file. */
+export const openListeners: Set<() => void> = new Set();
+
 function isInUse(inode: number): boolean {
   for (const [fd, known] of openFiles) {
     const found = known ?? fstatSync(fd).ino;
@@ -83,6 +86,7 @@ class NodeFile implements DiskFile {
     this.path = path;
     this.#fd = fd;
     openFiles.set(fd, undefined);
+    for (const listener of openListeners) listener();
   }
 
   #open(action: string): number {

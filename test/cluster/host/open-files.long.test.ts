@@ -44,7 +44,8 @@ async function start(options: ClusterOptions) {
     topic: TOPIC,
     partitions: PARTITIONS.length,
     replicationFactor: cluster.brokers.length,
-    config: { 'segment.bytes': String(SEGMENT_BYTES) },
+    // The last replica in sync must append too, or it would never roll a segment.
+    config: { 'segment.bytes': String(SEGMENT_BYTES), 'min.insync.replicas': '1' },
   });
   const producer = relevo.producer({ lingerMs: 0 });
   const acknowledged: string[][] = PARTITIONS.map(() => []);
@@ -155,6 +156,23 @@ test('with ulimit -n 1024 and 1,200 clients, segments roll, and nodes and probes
   await until('room for clients', () => clientOf({ brokers: [broker] }).ok('GET /v1/topics'));
   await expectReadable(cluster, acknowledged);
   expectNoDamage(cluster);
+});
+
+test('clients that have taken all they may get make room for the files of new partitions', async () => {
+  const settings = { ...LONG_TIMEOUTS, 'log.young.bytes.max': 0 };
+  const { cluster, relevo, write } = await start({ brokers: 1, settings });
+  const served = await crowd(cluster.addressOf(1, 'kafka'));
+  const partitions = 200;
+  await relevo.admin.createTopic({ topic: 'wide', partitions, replicationFactor: 1 });
+  const producer = relevo.producer();
+  await Promise.all(
+    Array.from({ length: partitions }, (_, partition) =>
+      producer.send({ topic: 'wide', partition, value: 'x' }),
+    ),
+  );
+  await write('crowded');
+  expect(cluster.broker(1).logText()).not.toContain('EMFILE');
+  expect(served.filter((socket) => !socket.destroyed).length).toBeGreaterThan(500);
 });
 
 test('while no file can be opened, writes wait, and nothing is damaged', async () => {

@@ -43,6 +43,10 @@ export const hasSpares = (disk: Disk): boolean =>
 export const patiently = <Result>(disk: Disk, work: () => Promise<Result>): Promise<Result> =>
   disk instanceof ReservingDisk ? disk.patiently(work) : work();
 
+/** Removes a directory and its contents, once there is a descriptor to list it with. */
+export const removeTreePatiently = (disk: Disk, path: string): Promise<void> =>
+  patiently(disk, async () => disk.removeTree(path));
+
 export class ReservingDisk implements Disk {
   readonly replaceOffLoop: Disk['replaceOffLoop'];
   readonly #disk: Disk;

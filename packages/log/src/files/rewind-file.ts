@@ -17,6 +17,8 @@ export interface RewindProgress {
   readonly filler?: Uint8Array | undefined;
 }
 
+export const NO_REWIND: RewindProgress = { obeyedEpoch: -1 };
+
 export const encodeRewind = ({ obeyedEpoch, isEmptying, filler }: RewindProgress): Uint8Array =>
   encodeCheckpoint([
     `obeyed ${obeyedEpoch}`,

@@ -3,6 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
+import type { RewindProgress } from '../files/rewind-file.ts';
 import type { Gaps } from '../files/gaps.ts';
 import { Durability } from '../segment/durability.ts';
 import type { DurabilityDeps } from '../segment/durability.ts';
@@ -42,6 +43,8 @@ export class LogParts implements DurabilityDeps {
   syncWatcher: { synced(): void } | undefined;
   readonly directory: string;
   readonly gaps: Gaps;
+  /** What `rewind-checkpoint` said when the log was opened. */
+  readonly foundRewind: RewindProgress;
   readonly deps: PartitionLogDeps;
   readonly health: LogHealth;
   readonly segments: SegmentList;
@@ -68,6 +71,7 @@ export class LogParts implements DurabilityDeps {
     const { gaps } = recovered;
     this.directory = directory;
     this.gaps = gaps;
+    this.foundRewind = recovered.rewind;
     this.topicId = topicId;
     this.topic = topic;
     this.config = config;

@@ -16,7 +16,7 @@ import {
 import { replaceFileDurably } from '../files/checkpoint-file.ts';
 import { REWIND_FILE } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import { encodeRewind, readRewind } from '../files/rewind-file.ts';
+import { encodeRewind } from '../files/rewind-file.ts';
 import type { RewindProgress } from '../files/rewind-file.ts';
 import type { LogParts } from './log-parts.ts';
 
@@ -86,7 +86,7 @@ export class LogRewind {
   }
 
   get #progress(): RewindProgress {
-    return (this.#stored ??= readRewind(this.#log.deps.disk, this.#log.directory));
+    return this.#stored ?? this.#log.foundRewind;
   }
 
   #checkNoHoles(offset: Offset): void {

@@ -54,7 +54,8 @@ import { syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
 import type { Step, Steps } from '../files/steps.ts';
 import { judgeTailSteps } from './torn-tail.ts';
 import { storedIn } from '../producers/transaction-state.ts';
-import { readRewind } from '../files/rewind-file.ts';
+import { NO_REWIND, readRewind } from '../files/rewind-file.ts';
+import type { RewindProgress } from '../files/rewind-file.ts';
 
 export interface RecoveryDeps {
   readonly disk: Disk;
@@ -95,6 +96,7 @@ export interface RecoveredLog {
    * `synced-segment.ts`.
    */
   readonly syncedSegment: Offset | undefined;
+  readonly rewind: RewindProgress;
   readonly gaps: Gaps;
 }
 
@@ -130,6 +132,7 @@ class Recovery {
   #hasDropped = false;
   /** Whether the broker stopped while it was deliberately emptying this log, so that missing files are not damage. */
   #isEmptied = false;
+  #rewind: RewindProgress = NO_REWIND;
   /** The base offsets of the segments that have a `.synced` marker file, which proves that they existed. Ascending. */
   #syncedSegments: Offset[] = [];
 
@@ -200,8 +203,8 @@ class Recovery {
   #resumeEmptying(): void {
     const { directory, topicId } = this.#options;
     const { disk } = this.#deps;
-    if (!disk.exists(`${directory}/${REWIND_FILE}`) || !readRewind(disk, directory).isEmptying)
-      return;
+    if (disk.exists(`${directory}/${REWIND_FILE}`)) this.#rewind = readRewind(disk, directory);
+    if (this.#rewind.isEmptying !== true) return;
     if ((readTopicId(disk, directory) ?? topicId) !== topicId) return;
     this.#isEmptied = true;
     for (const { name } of disk.list(directory))
@@ -679,6 +682,7 @@ class Recovery {
       startOffset: this.#startOffset(segments),
       truncation: this.#truncation,
       syncedSegment: this.#known.segment,
+      rewind: this.#rewind,
     };
   }
 }

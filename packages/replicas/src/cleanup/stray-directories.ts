@@ -12,6 +12,7 @@ import type { DeletedTopics } from '@relevo/controller/deleted-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Leftover } from '@relevo/log/files/partition-directory';
+import { lacksDescriptors } from '@relevo/log/files/log-error';
 
 /** Shortest interval between two scans of the data directory. */
 const SCAN_INTERVAL_MS = 1_000;
@@ -114,9 +115,11 @@ export class StrayDirectories {
         await this.#remove(stray);
       }
     } catch (error) {
-      logger.error('could not look for directories of deleted topics', {
-        why: messageOf(error),
-      });
+      if (lacksDescriptors(error)) this.#nextMs = nowMs;
+      else
+        logger.error('could not look for directories of deleted topics', {
+          why: messageOf(error),
+        });
     } finally {
       this.#scanning = false;
     }
