@@ -539,11 +539,15 @@
   says: failed-open|EMFILE
 
 - name: change-begun-without-spares
-  why: A change of several steps begins although no file can be opened.
+  why: A segment rolls although no file can be opened, and the failure takes the log offline.
   edits:
     - file: log/src/files/descriptor-reserve.ts
       right: |-
         if (shortage !== undefined) throw noDescriptors(shortage);
+      wrong: ''
+    - file: log/src/partition/segment-writer.ts
+      right: |-
+        if (lacksDescriptors(error)) throw noDescriptors(error);
       wrong: ''
   caughtBy: { scenario: open-files, seed: 1 }
   says: failed-open|EMFILE
@@ -556,4 +560,4 @@
         if (lacksDescriptors(error)) return this.#addLater(topicId, number);
       wrong: ''
   caughtBy: { scenario: open-files, seed: 1 }
-  says: failed-open
+  says: failed-open|EMFILE

@@ -5,6 +5,7 @@
  * No replica may go offline or look damaged, no node may end, and nothing acknowledged may be lost.
  * After a shortage, writes are acknowledged and all replicas are in sync within `RECOVERY_MS`.
  */
+import { messageOf } from '@relevo/base/errors';
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
@@ -59,7 +60,14 @@ export const openFilesRun: Scenario = scripted('open-files', async ({ world, prn
     });
     await world.sleep(prng.between(0, 1_500));
     const end = await beginShortages(rig, prng);
-    const created = WrittenTopic.create(rig, { ...shape, topic: `new-${round}` });
+    const create = (): Promise<WrittenTopic> =>
+      WrittenTopic.create(rig, { ...shape, topic: `new-${round}` });
+    const created = create().catch(async (error: unknown) => {
+      // A broker that was just restarted does not count yet.
+      if (!messageOf(error).includes('live brokers')) throw error;
+      await cluster.until(() => cluster.unhealthy());
+      return create();
+    });
     const written = created.then(async (topic) => {
       topics.push(topic);
       await topic.write(0, prng.pick([0, 300_000]));
