@@ -1,6 +1,7 @@
 /** One row: the load prepares, the canary runs alone for its baseline, and then both run for three windows. */
 import { join } from 'node:path';
 import { nowMs } from '../../lib/cluster.ts';
+import { compiledProgram } from '../../lib/compiled-program.ts';
 import { median } from '../../lib/figures.ts';
 import { LineProcess } from '../../lib/line-process.ts';
 import { pause } from '../../lib/wait.ts';
@@ -136,7 +137,7 @@ function startLoad(
   const program =
     load === 'members' && protocol === 'kafka'
       ? withLibrdkafka('loads/members.py')
-      : [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'loads/program.ts')];
+      : [process.execPath, compiledProgram(join(import.meta.dirname, 'loads/program.ts'))];
   const child = new LineProcess(
     'nice',
     ['-n', String(NICENESS), ...program, JSON.stringify(order)],

@@ -36,7 +36,7 @@ export const BENCHMARKS: readonly Job[] = [
   }),
   benchmarks('failover', [60, 1.5], ['failover'], {}),
   benchmarks('wide', [35, 0.8], ['wide'], { needs: ['python'] }),
-  benchmarks('overload', [220, 'all'], ['overload'], {
+  benchmarks('overload', [200, 'all'], ['overload'], {
     about: ['packages/services/src/core/{overloads,produce-window}'],
     needs: ['python'],
   }),
