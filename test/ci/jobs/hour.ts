@@ -161,10 +161,10 @@ const DISKS_AND_PACKAGES = [
   }),
 ];
 
-/** A mutation takes 6.5 s on average. */
+/** A mutation takes 4.4 s on average. */
 const CHANGED_MUTATIONS = simulate(
   'changed-mutations',
-  [235, 'spare'],
+  [160, 'spare'],
   '--mutations --since $SINCE --at-most 36',
   { needs: ['history'] },
 );
