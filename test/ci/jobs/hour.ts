@@ -8,6 +8,7 @@ import {
   ALL,
   CLIENTS,
   TARBALLS,
+  TRANSACTIONS,
   WITH_CONSOLE,
   WITH_EXAMPLES,
   chaos,
@@ -29,10 +30,11 @@ const newSeeds = (name: string, seconds: number, options: string): Job =>
 
 const NEW_SEEDS = [
   newSeeds('fresh-seeds', 285, '--all --minutes 4'),
-  newSeeds('fresh-swarm', 270, '--scenario swarm --minutes 4'),
+  newSeeds('fresh-swarm', 205, '--scenario swarm --minutes 3'),
   newSeeds('two-sites', 150, '--profile sites --minutes 2'),
   newSeeds('new-addresses', 80, '--profile addresses --minutes 1'),
   newSeeds('long-jobs', 70, '--scenario long-jobs --minutes 1'),
+  newSeeds('wrong-clocks', 70, '--scenario wrong-clocks --minutes 1'),
   newSeeds('lost-quorum', 70, '--scenario lost-quorum --minutes 1'),
   newSeeds('schedules', 50, '--scenario schedules --minutes 0.5'),
   newSeeds('planned-restarts', 50, '--scenario planned-restarts --minutes 0.5'),
@@ -55,15 +57,11 @@ const NEW_SEEDS = [
   }),
 ];
 
-const TRANSACTIONS = '--transactions --records 3000 --faults 5 --client';
-
 const CHAOS = [
   chaos('brokers', [180, 0.8], '--kills 3 --rate 600', { guardsData: true }),
   chaos('groups', [265, 1], '--groups --rate 150'),
   chaos('transactions', [35, 0.8], `${TRANSACTIONS} sdk`),
-  chaos('transactions-java', [45, 1], `${TRANSACTIONS} java`, { needs: ['java'] }),
   chaos('transactions-librdkafka', [40, 0.7], `${TRANSACTIONS} librdkafka`),
-  chaos('transactions-copier', [60, 1], `${TRANSACTIONS} copier`, { needs: ['java'] }),
   chaos('queues', [140, 0.7], '--queues --jobs 3000 --faults 5 --client sdk'),
   chaos(
     'streams',

@@ -1,10 +1,14 @@
 /** Beyond the hour: the doors for Kafka, HTTP and MQTT, with other projects' clients. */
 import type { Job } from '../job.ts';
-import { BROKERS, CLIENTS, WITH_EXAMPLES, freshTests, tests } from './rows.ts';
+import { BROKERS, CLIENTS, TRANSACTIONS, WITH_EXAMPLES, chaos, freshTests, tests } from './rows.ts';
 
 const KAFKA = [
   'packages/{kafka-protocol,kafka-server}/src/',
   'test/interop/{clients.ts,programs/}',
+];
+const COORDINATOR = [
+  'packages/{transactions/src/,coordination/src/transactions/,kafka-server/src/transaction-api}',
+  'test/faults/chaos/transactions',
 ];
 const LOGINS = ['packages/services/src/security/'];
 const HTTP = ['packages/{http-api,http-server}/src/', 'packages/runtime/src/http-server'];
@@ -41,6 +45,14 @@ export const PROTOCOLS: readonly Job[] = [
   tests('long-moves-from-kafka', [230, 0.8], 'long test/interop/{mirror,migration,recipes}', {
     about: [...KAFKA, 'packages/mirrors/src/', 'docs/start/{coming-from-kafka,from-}'],
     needs: CLIENTS,
+  }),
+  chaos('transactions-java', [45, 1], `${TRANSACTIONS} java`, {
+    about: COORDINATOR,
+    needs: ['java'],
+  }),
+  chaos('transactions-copier', [60, 1], `${TRANSACTIONS} copier`, {
+    about: COORDINATOR,
+    needs: ['java'],
   }),
   tests('long-go-stubs', [60, 1], 'long test/interop/go-stubs', {
     about: ['proto/'],

@@ -38,6 +38,8 @@ export const CLIENTS = ['java', 'python', 'go', 'apt'];
 export const IN_CONTAINERS = ['engine', 'image', 'python'];
 export const ENGINE_AND_PORTS = 'the engine and fixed ports';
 export const TARBALLS = 'the tarballs';
+/** The options of `chaos` for transactions, but for the client's name. */
+export const TRANSACTIONS = '--transactions --records 3000 --faults 5 --client';
 
 type Extras = Partial<Job>;
 type Cost = readonly [seconds: number, cores: Job['cores']];
