@@ -15,7 +15,6 @@ concurrency:
 
 jobs:
   gate:
-    # This image has the Java 17, Maven and Python that the tests with Kafka's clients need.
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:

@@ -163,7 +163,7 @@ test('the table has no long lines, and is formatted like all other code', () => 
 });
 
 test('by the figures of the table, the gate takes 15 minutes and the hour 60', () => {
-  expect(minutesOf(JOBS.filter(({ inGate }) => inGate))).toBeLessThanOrEqual(17.3);
+  expect(minutesOf(JOBS.filter(({ inGate }) => inGate))).toBeLessThanOrEqual(15);
   expect(minutesOf(JOBS.filter(({ inHour }) => inHour))).toBeLessThanOrEqual(60);
 });
 

@@ -28,9 +28,7 @@ export const GATE: readonly Job[] = [
   tests('test', [145, 2], 'unit,features', { command: 'npm test --', covers: WITH_CONSOLE }),
   tests('integration', [295, 2], 'integration', { covers: ALL }),
   tests('simulations', [200, 2], 'simulations', { covers: RECORDINGS }),
-  tests('kafka-clients', [190, 2], 'interop test/interop/{java.,confluent,kafkajs,differential/}', {
-    needs: ['java', 'python'],
-  }),
+  tests('kafka-answers', [50, 2], 'interop test/interop/differential/'),
   simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),
   simulate('swarm', [60, 'spare'], '--scenario swarm --seeds 10'),
   simulate('some-mutations', [28, 'spare'], '--mutations --every 20'),

@@ -127,6 +127,9 @@ const UPGRADES = [
 ];
 
 const OTHER_CLIENTS = [
+  tests('kafka-clients', [140, 2], 'interop test/interop/{java.,confluent,kafkajs}', {
+    needs: ['java', 'python'],
+  }),
   tests('go-clients', [120, 1], 'interop test/interop/{go,sarama}', { needs: ['go'] }),
   tests(
     'other-clients',
