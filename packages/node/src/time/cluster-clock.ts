@@ -4,7 +4,8 @@
  *   state    │ becomes │ when
  *   ─────────┼─────────┼──────────────────────────────────────────────────────────────────────────
  *   starting │ settled │ `settle` is called
- *   settled  │ jumped  │ a reading finds that the machine's clock has left the monotonic one
+ *   settled  │ jumped  │ a reading finds that the machine's clock has left the monotonic one, or
+ *            │         │ `doubt` is called
  *   jumped   │ settled │ `settle` is called. Until then, the time goes on as if nothing had jumped
  */
 import type { Clock } from '@relevo/base/ports';
@@ -54,6 +55,11 @@ export class ClusterClock implements Clock {
   /** Sets the one listener for jumps of the machine's clock. It runs inside a reading, and may call `settle`. */
   onJump(listener: (byMs: number) => void): void {
     this.#onJump = listener;
+  }
+
+  /** Makes a settled time unsettled, as a jump does. */
+  doubt(): void {
+    if (this.#state === 'settled') this.#state = 'jumped';
   }
 
   /** Takes the time `originMs`, given that the machine's clock has the origin `hostOriginMs`. */

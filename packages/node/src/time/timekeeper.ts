@@ -2,6 +2,7 @@
  * Keeps a node's `ClusterClock` at the cluster's time. In each *round* it reads the clocks of all
  * other nodes, and decides by the rules in README.md. A new round replaces one that is running.
  */
+import { isFutureDate } from '@relevo/base/future-dates';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
@@ -60,6 +61,8 @@ export class Timekeeper implements Component {
   /** Whether this node's metadata has reached the term of an active controller, and so lists all nodes. */
   #knowsNodes = false;
   #brokerCount = 0;
+  /** The latest time that a controller has recorded in the metadata. */
+  #recordedMs = 0;
   /** Whether a majority has agreed on the clock's time. */
   #isConfirmed = false;
   /** The unbroken series of rounds that have reached the controller, but left the time unsettled. */
@@ -94,7 +97,8 @@ export class Timekeeper implements Component {
   /** Asks again when this node learns which nodes there are, and when their number changes. */
   imageChanged(): void {
     const { publisher } = this.#deps;
-    const { term, brokers } = publisher.image();
+    const { term, brokers, lastRun } = publisher.image();
+    this.#compareWith(lastRun?.ranMs ?? 0);
     const hasOtherBrokers = brokers.size !== this.#brokerCount;
     this.#brokerCount = brokers.size;
     if (!this.#knowsNodes && term >= (publisher.controller()?.term ?? Infinity)) {
@@ -137,6 +141,18 @@ export class Timekeeper implements Component {
     // Forget the running round, whose readings may be from before a sleep.
     this.#round = undefined;
     timers.soon(() => this.#beginRound());
+  }
+
+  /** Doubts the time if a controller has just recorded a later one: both clocks may have stood still. */
+  #compareWith(recordedMs: number): void {
+    const { clock, otherNodes } = this.#deps;
+    if (recordedMs === this.#recordedMs) return;
+    this.#recordedMs = recordedMs;
+    if (!this.#isRunning || !clock.isSettled() || !isFutureDate(recordedMs, clock.wallMs())) return;
+    if (otherNodes.addresses().size + 1 < VOTING_NODES_MIN) return;
+    this.#isConfirmed = false;
+    clock.doubt();
+    this.#beginRound();
   }
 
   #askSoon(): void {

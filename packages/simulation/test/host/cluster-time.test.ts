@@ -137,3 +137,18 @@ test('a frozen node does not hold up the others after a jump', () =>
     for (const id of [1, 2]) shift(id, 7);
     expect(await world.within('the writes', 1000, daysAhead([1, 2]))).toEqual([7, 7]);
   }));
+
+test.each([
+  ['all others are up', [0, 1, 2], []],
+  ['another is down', [0], [2]],
+])('a machine whose clocks stood still stamps nothing by them, when %s', (_, voters, down) =>
+  withClocks([0, 0, 0], { voters }, async ({ world, cluster, shift, daysAhead }) => {
+    // A suspended virtual machine sees no jump: the weeks pass only for the others.
+    cluster.process(1).freeze();
+    for (const id of [0, 2]) shift(id, 21);
+    await world.sleep(12_000);
+    for (const id of down) await cluster.process(id).kill({ unsynced: 'keep' });
+    cluster.process(1).thaw();
+    expect(await daysAhead([1])).toEqual([21]);
+  }),
+);
