@@ -5,7 +5,6 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import { hostClock } from '@relevo/base/ports';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Counter, Ports, TlsPeer, TokenClaims, TokenVerifier } from '@relevo/base/ports';
 import type { ScramMechanism } from '@relevo/base/scram';
@@ -236,7 +235,7 @@ export class Logins {
         'only a login with a password gets a token: send the header "Authorization: Basic …"',
       );
     }
-    const endMs = Math.floor(hostClock(this.#deps.clock).wallMs()) + TICKET_MS;
+    const endMs = Math.floor(this.#deps.clock.wallMs()) + TICKET_MS;
     return { token: this.#ticketOf(credential, endMs), expiresMs: endMs };
   }
 
@@ -249,7 +248,8 @@ export class Logins {
         Buffer.from(ticket),
         Buffer.from(this.#ticketOf(credential, expiresMs)),
       );
-    const login = { ...(await this.withProof(applicant, 'PLAIN', credential, isRight)), expiresMs };
+    const proven = await this.withProof(applicant, 'PLAIN', credential, isRight);
+    const login = { ...proven, expiresMs, isTicket: true };
     this.#deps.sessions.check(login);
     return login;
   }

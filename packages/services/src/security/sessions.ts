@@ -10,7 +10,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { hostClock } from '@relevo/base/ports';
+import { hostClock, isSettled } from '@relevo/base/ports';
 import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
 import type { Credential } from '@relevo/controller/parts/security';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -34,6 +34,8 @@ export interface Login {
   readonly credential?: Credential;
   /** When the login expires, in ms since 1970. */
   readonly expiresMs?: number;
+  /** Whether this cluster has issued the token, so that it expires by the cluster's time. */
+  readonly isTicket?: boolean;
 }
 
 export interface Session {
@@ -170,7 +172,7 @@ export class Sessions {
     if (status === 'fulfilled') this.#currentMs = askedMs;
   }
 
-  #refusal({ principal, credential, expiresMs }: Login): ApiError | undefined {
+  #refusal({ principal, credential, expiresMs, isTicket }: Login): ApiError | undefined {
     const { passwords, clock, access } = this.#deps;
     if (credential !== undefined && !passwords.isCurrent(credential)) {
       return new ApiError(
@@ -178,7 +180,8 @@ export class Sessions {
         'the user was deleted, or its password has changed',
       );
     }
-    if (expiresMs !== undefined && hostClock(clock).wallMs() >= expiresMs) {
+    const judge = isTicket === true && isSettled(clock) ? clock : hostClock(clock);
+    if (expiresMs !== undefined && judge.wallMs() >= expiresMs) {
       return new ApiError('SASL_AUTHENTICATION_FAILED', 'the token has expired: get a new one');
     }
     const needsMetadata =
