@@ -44,31 +44,40 @@ function bearer(
   { clock }: LoginPorts,
 ): () => Promise<string> {
   let header: Promise<string> | undefined;
-  let renewMs = 0;
+  // Whichever clock gets there first counts: the monotonic one may miss a sleep, and the other may be set back.
+  let renewal = { wallMs: 0, monotonicMs: 0 };
+  const renewAfter = (ms: number): void => {
+    renewal = { wallMs: clock.wallMs() + ms, monotonicMs: clock.monotonicMs() + ms };
+  };
   const ask = async (): Promise<string> => {
     let leftMs = 0;
     try {
       const { value } = await provider();
       if (typeof value !== 'string' || !/^[!-~]+$/.test(value.trim()))
         throw new Error('it must return { value: TOKEN }');
-      const [, exp = 0] =
-        /"exp" *: *(\d+)/.exec(Buffer.from(value.split('.')[1] ?? '', 'base64url').toString()) ??
-        [];
-      leftMs = Number(exp) * 1000 - clock.wallMs();
+      // A token lasts no longer than from its issue, however far this machine's clock is behind.
+      leftMs = timeOf(value, 'exp') - Math.max(clock.wallMs(), timeOf(value, 'iat'));
       return `Bearer ${value.trim()}`;
     } catch (error) {
       throw new RpcError('UNAVAILABLE', `sasl.oauthBearerProvider failed: ${messageOf(error)}`, {
         code: 'LOGIN_UNAVAILABLE',
       });
     } finally {
-      renewMs = clock.wallMs() + Math.max(PROVIDER_INTERVAL_MS, TOKEN_USE * leftMs);
+      renewAfter(Math.max(PROVIDER_INTERVAL_MS, TOKEN_USE * leftMs));
     }
   };
   return () => {
-    if (header !== undefined && clock.wallMs() < renewMs) return header;
-    renewMs = clock.wallMs() + PROVIDER_WAIT_MS;
+    const isFresh = clock.wallMs() < renewal.wallMs && clock.monotonicMs() < renewal.monotonicMs;
+    if (header !== undefined && isFresh) return header;
+    renewAfter(PROVIDER_WAIT_MS);
     return (header = ask());
   };
+}
+
+/** Reads a time from a JWT, in ms since 1970. Returns 0 if the token has none. */
+function timeOf(token: string, claim: 'exp' | 'iat'): number {
+  const claims = Buffer.from(token.split('.')[1] ?? '', 'base64url').toString();
+  return 1000 * Number(new RegExp(`"${claim}" *: *(\\d+)`).exec(claims)?.[1] ?? 0);
 }
 
 /** Logs in with SCRAM (RFC 5802). Resolves to a ticket that authenticates calls until `onEnd` is called. */
