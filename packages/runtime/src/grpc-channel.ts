@@ -94,7 +94,7 @@ export class GrpcClientChannel implements Channel {
             reject(new RpcError('INTERNAL', `${this.address}: ${method.path} returned no answer`));
         },
       };
-      const deadline = Date.now() + Math.max(0, options.deadlineMs);
+      const deadline = performance.now() + Math.max(0, options.deadlineMs);
       const body = Frame.encode(method.request, request);
       this.#start(method, NOTHING, method.response, events, { deadline, body });
     });
@@ -188,7 +188,7 @@ interface ClientStreamOptions {
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
   /** Whether the peer may authorize the call by this node's certificate. */
   readonly usesCertificate: boolean;
-  /** The time, in ms since 1970, at which the call fails with DEADLINE_EXCEEDED. Infinity for no deadline. */
+  /** The time, by `performance.now()`, at which the call fails with DEADLINE_EXCEEDED. Infinity for no deadline. */
   readonly deadline: number;
   readonly createCall: (channel: ChannelInterface) => GrpcCall;
 }
@@ -318,7 +318,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   get #leftMs(): number {
-    return Math.max(0, Math.ceil(this.#options.deadline - Date.now()));
+    return Math.max(0, Math.ceil(this.#options.deadline - performance.now()));
   }
 
   #onStatus(status: StatusObject): void {

@@ -309,9 +309,11 @@ const closeSoon = (channel: GrpcChannel): void => void setImmediate(() => channe
 
 /** Tests whether a new channel can connect to the peer. It closes the channel afterwards. */
 async function connects(channel: GrpcChannel): Promise<boolean> {
-  const deadline = Date.now() + CONNECT_TIMEOUT_MS;
+  const endMs = performance.now() + CONNECT_TIMEOUT_MS;
   let state = channel.getConnectivityState(true);
-  while (state !== READY && state !== TRANSIENT_FAILURE && Date.now() < deadline) {
+  while (state !== READY && state !== TRANSIENT_FAILURE && performance.now() < endMs) {
+    // grpc-js takes a date, and turns it into a timer at once.
+    const deadline = Date.now() + Math.ceil(endMs - performance.now());
     await new Promise((resolve) => channel.watchConnectivityState(state, deadline, resolve));
     state = channel.getConnectivityState(false);
   }

@@ -23,6 +23,7 @@ import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WINDOW_BYTES } from '@relevo/runtime/grpc-options';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { stepClock } from '../../../test/lib/stepped-clock.ts';
 import { echo, echoStream, textCodec } from './transport-peer.ts';
 
 const LOCAL = '127.0.0.1:0';
@@ -788,5 +789,23 @@ test.each(['stream', 'connection'])(
     expect((await events.ended)?.status).toBe('UNAVAILABLE');
     upstream.destroy();
     relay.close();
+  },
+);
+
+test.each([3_600_000, -3_600_000])(
+  'a call keeps its deadline if the clock steps by %d ms while it connects',
+  async (stepMs) => {
+    const told: unknown[] = [];
+    const server = createHttp2Server().on('stream', (stream, headers) => {
+      told.push(headers['grpc-timeout']);
+      stream.on('error', () => undefined).close(http2Constants.NGHTTP2_CANCEL);
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void server.close());
+    const channel = dial(`127.0.0.1:${(server.address() as AddressInfo).port}`);
+    const call = channel.call(echo, 'hello', { deadlineMs: 600_000 });
+    stepClock(stepMs);
+    await expect(call).rejects.toThrow(RpcError);
+    expect(told).toEqual([expect.stringMatching(/^[56]\d{5}m$/)]);
   },
 );

@@ -4,6 +4,7 @@ import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { BROKER, secureFiles } from '../../lib/secure-files.ts';
 import { startReceiver } from '../../lib/servers/http.ts';
+import { stepClock } from '../../lib/stepped-clock.ts';
 import { until } from '../../lib/wait.ts';
 import { checkOf, connectorOf } from './by-hand.ts';
 import { connectStage } from './stage.ts';
@@ -73,6 +74,16 @@ test('a repeat has the same key, keeps the order, and waits for Retry-After', as
   expect(header(got, 'relevo-offset').join('')).toBe('001122');
   expect(got[1].atMs).toBeGreaterThanOrEqual(untilMs);
   expect(got[3].atMs - got[2].atMs).toBeGreaterThanOrEqual(1000);
+});
+
+test('a clock that is set back holds up neither requests nor commits', async () => {
+  await stage.write('back', [answered([429, { 'retry-after': '0.1' }])]);
+  const { statuses } = await stage.start(pipeline('back'));
+  await requests('back', 2);
+  stepClock(-3_600_000);
+  await stage.write('back', [{ value: 'after the step' }]);
+  await requests('back', 3);
+  await until('the commit', () => statuses.at(-1)?.position === 'offset 2');
 });
 
 test('a request without an answer is repeated', async () => {

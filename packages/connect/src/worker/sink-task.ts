@@ -94,11 +94,11 @@ export class SinkTask {
     const task = this.#task;
     const { partition, report, finishing } = task;
     let written = partition.progress('');
-    let committed = { offset: start, atMs: Date.now() };
+    let committed = { offset: start, atMs: performance.now() };
     const commit = async (): Promise<void> => {
       const { offset } = written.offset;
       if (offset !== committed.offset && !signal.aborted) await this.#commit(target, written);
-      committed = { offset, atMs: Date.now() };
+      committed = { offset, atMs: performance.now() };
     };
     while (!finishing.aborted) {
       const records = task.deps.member.mayRead() ? this.#take() : [];
@@ -116,7 +116,8 @@ export class SinkTask {
         written = reached;
         await nextTurn();
       }
-      if (writer.isDue?.() ?? Date.now() - committed.atMs >= COMMIT_INTERVAL_MS) await commit();
+      if (writer.isDue?.() ?? performance.now() - committed.atMs >= COMMIT_INTERVAL_MS)
+        await commit();
       await table?.poll();
       const deferred = table?.deferredCount ? `, ${table.deferredCount} deferred` : '';
       report.position = `offset ${committed.offset ?? written.offset.offset}${deferred}`;

@@ -31,10 +31,10 @@ export class StatusWriter {
       worker: `${hostname()}/${process.pid}`,
       lastError: logger.lastProblem,
     };
-    const [text, atMs, last] = [JSON.stringify(facts), Date.now(), this.#last.get(task)];
+    const [text, atMs, last] = [JSON.stringify(facts), performance.now(), this.#last.get(task)];
     if (last?.text === text && atMs - last.atMs < STATUS_REPEAT_MS) return;
     this.#last.set(task, { text, atMs });
-    const status = { ...facts, atMs };
+    const status = { ...facts, atMs: Date.now() };
     this.#onStatus?.(status);
     this.#producer
       .send({ topic: id + STATUS_SUFFIX, key: status.task, value: JSON.stringify(status) })

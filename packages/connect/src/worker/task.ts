@@ -64,7 +64,7 @@ export class Task {
         await this.idle();
         continue;
       }
-      const startedMs = Date.now();
+      const startedMs = performance.now();
       this.#attempt = new AbortController();
       try {
         return await attempt(this.#attempt.signal);
@@ -78,7 +78,7 @@ export class Task {
       } finally {
         this.#attempt.abort();
       }
-      if (Date.now() - startedMs > HEALTHY_MS) this.#failures = 0;
+      if (performance.now() - startedMs > HEALTHY_MS) this.#failures = 0;
       member.rewind([partition]);
       const waitMs = backoffMs(RETRY, this.#failures++, { float: Math.random });
       await sleep(waitMs, undefined, { signal: finishing }).catch(() => undefined);

@@ -51,7 +51,7 @@ export class Endpoint {
   readonly #settings: Settings;
   readonly #url: URL;
   readonly #agent: http.Agent;
-  /** The earliest time for the next request of any partition, set by `Retry-After`. */
+  /** The earliest time for the next request of any partition, set by `Retry-After`. It goes by `performance.now()`. */
   #notBeforeMs = 0;
 
   constructor(settings: Settings) {
@@ -65,7 +65,7 @@ export class Endpoint {
 
   /** Sends a request. Resolves with the HTTP status if it counts as delivered, and rejects otherwise. */
   async send(message: Message, signal: AbortSignal): Promise<number> {
-    for (let waitMs; (waitMs = this.#notBeforeMs - Date.now()) > 0;) {
+    for (let waitMs; (waitMs = this.#notBeforeMs - performance.now()) > 0;) {
       if (waitMs > SLEEP_MS_MAX)
         throw new Error(`${this.#url.origin} has asked to wait ${Math.ceil(waitMs / 1000)} s more`);
       await sleep(waitMs, undefined, { signal });
@@ -77,7 +77,7 @@ export class Endpoint {
     const after = answer.headers['retry-after'] ?? '';
     const waitMs = /^[\d.]+$/.test(after) ? Number(after) * 1000 : Date.parse(after) - Date.now();
     if (Number.isNaN(waitMs) || answer.status < 400) throw this.#errorOf(answer);
-    const untilMs = Date.now() + Math.min(waitMs, RETRY_AFTER_MS_MAX);
+    const untilMs = performance.now() + Math.min(waitMs, RETRY_AFTER_MS_MAX);
     this.#notBeforeMs = Math.max(this.#notBeforeMs, untilMs);
     // A 403 with Retry-After is a rate limit, so throw a retriable error instead of a fatal one.
     throw answer.status === 403 ? new Error(this.#describe(answer)) : this.#errorOf(answer);
