@@ -265,6 +265,51 @@ test('--since leaves out what only the other branch has changed', async () => {
   expect((await run('full --since ahead')).started).toBe('b');
 });
 
+test('--since takes a branch that was merged both ways', async () => {
+  git('checkout', '-qb', 'theirs');
+  git('commit', '-qm', 'theirs', '--allow-empty');
+  git('checkout', '-qb', 'ours', 'HEAD~');
+  git('commit', '-qm', 'ours', '--allow-empty');
+  git('merge', '-q', '--no-edit', 'theirs');
+  git('checkout', '-q', 'theirs');
+  git('merge', '-q', '--no-edit', 'ours~');
+  git('checkout', '-q', 'ours');
+  write('b/main.ts', 'ours');
+  expect(await run('--since theirs')).toMatchObject({ code: 0, started: 'b' });
+});
+
+test('--since says what to do if the clone lacks the commit, or the way to it', async () => {
+  const unrelated = git('commit-tree', 'HEAD^{tree}', '-m', 'unrelated').toString().trim();
+  for (const args of ['--since nope', `--since ${unrelated}`, 'failures --since nope'])
+    expect(await run(args)).toMatchObject({
+      code: 2,
+      output: expect.stringContaining('git fetch --unshallow'),
+    });
+});
+
+test.each([
+  ['a package that it imports', 'node_modules/@db/driver', 'b'],
+  ['a dependency of that', 'node_modules/wire', 'b'],
+  ['a nested dependency', 'node_modules/wire/node_modules/bytes', 'b'],
+  ['a package whose name it only mentions', 'node_modules/long', ''],
+  ['the version of the workspace', '', ''],
+])('--since selects the right jobs if the lock file updates %s', async (_, updated, selected) => {
+  const packages: Record<string, object> = {
+    '': { dependencies: { '@db/driver': '*', long: '*' } },
+    'node_modules/@db/driver': { version: '1', dependencies: { wire: '*' } },
+    'node_modules/long': { version: '1' },
+    'node_modules/wire': { version: '1', dependencies: { bytes: '*' } },
+    'node_modules/wire/node_modules/bytes': { version: '1' },
+  };
+  write('package-lock.json', JSON.stringify({ packages }));
+  write('b/main.ts', "import { open } from '@db/driver/client'; open('long');");
+  git('add', '.');
+  git('commit', '-qm', 'second');
+  packages[updated] = { ...packages[updated], version: '2' };
+  write('package-lock.json', JSON.stringify({ packages }));
+  expect((await run('--since HEAD')).started).toBe(selected);
+});
+
 test('a pass holds for its source and its command only', async () => {
   await run('full');
   write('b/main.ts', 'changed');

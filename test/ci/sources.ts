@@ -5,13 +5,14 @@
  * the workspace, programs, pages and folders. A string that only looks like a path makes a job run too often,
  * which does no harm. Of a folder, READMEs and the test files of other jobs do not count.
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, lstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { dirname, join, posix, relative } from 'node:path';
 import { CAUSES_FILE } from './causes.ts';
 import { runsFile } from './job.ts';
 import type { Job, TestFile } from './job.ts';
+import { LOCK_FILE, importedPackages, updatedPackages } from './locked-packages.ts';
 
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
 const CODE = /\.[cm]?[jt]sx?$/;
@@ -24,6 +25,8 @@ interface Content {
   readonly hash: string;
   /** What its strings may name, as paths from the root. Most do not exist. */
   readonly names: readonly string[];
+  /** The npm packages that it imports. */
+  readonly packages: readonly string[];
 }
 
 /** Asks vitest, so that the answer is what it would run. */
@@ -58,20 +61,15 @@ export class Sources {
 
   /**
    * The paths of the files that were added, changed or deleted since this branch left the history
-   * of `commit`. A renamed file has both of its paths here.
+   * of `commit`. A renamed file has both of its paths here. A file that imports an updated package
+   * counts as changed.
    */
   changedSince(commit: string): string[] {
-    return [
-      ...this.#git(
-        'diff',
-        '--name-only',
-        '--no-renames',
-        '--merge-base',
-        `${commit}^{commit}`,
-        '--',
-      ),
-      ...this.#git('ls-files', '--others', '--exclude-standard'),
-    ];
+    const changed = this.#mergeBases(commit).flatMap((base) => {
+      const paths = this.#differentFrom(base);
+      return paths.includes(LOCK_FILE) ? [...paths, ...this.#importersOfUpdates(base)] : paths;
+    });
+    return [...new Set(changed)];
   }
 
   /** Those of the paths that the job is about: its own test files, and what its row names. */
@@ -123,14 +121,52 @@ export class Sources {
 
   /** The checked-out commit, with `-dirty` after it if files differ from it. */
   commit(): string {
-    const isDirty = this.changedSince('HEAD').some((path) => path !== CAUSES_FILE);
+    const isDirty = this.#differentFrom('HEAD').some((path) => path !== CAUSES_FILE);
     const [hash] = this.#git('log', '-1', '--format=%h', '--abbrev=9');
     return `${hash}${isDirty ? '-dirty' : ''}`;
   }
 
   /** When the commit was made, in ms since 1970. */
   timeOf(commit: string): number {
-    return 1000 * Number(this.#git('log', '-1', '--format=%ct', `${commit}^{commit}`, '--')[0]);
+    return 1000 * Number(this.#git('log', '-1', '--format=%ct', this.#hashOf(commit), '--')[0]);
+  }
+
+  #hashOf(commit: string): string {
+    const name = ['--verify', '--quiet', '--end-of-options', `${commit}^{commit}`];
+    return this.#answer(['rev-parse', ...name], `this clone has no commit "${commit}"`);
+  }
+
+  /** There are several if two branches were merged into each other. */
+  #mergeBases(commit: string): string[] {
+    const args = ['merge-base', '--all', this.#hashOf(commit), 'HEAD'];
+    return this.#answer(args, `this clone has no history that "${commit}" shares`).split('\n');
+  }
+
+  /** Asks git about the history. If it has no answer, throws with `problem`. */
+  #answer(args: readonly string[], problem: string): string {
+    const { status, stdout } = spawnSync('git', args, { cwd: this.#root, encoding: 'utf8' });
+    if (status === 0) return stdout.trim();
+    throw new Error(
+      `${problem}: check the name, or run git fetch (git fetch --unshallow in a shallow clone)`,
+    );
+  }
+
+  #differentFrom(base: string): string[] {
+    return [
+      ...this.#git('diff', '--name-only', '--no-renames', base, '--'),
+      ...this.#git('ls-files', '--others', '--exclude-standard'),
+    ];
+  }
+
+  #importersOfUpdates(base: string): string[] {
+    const hadLock = this.#git('ls-tree', base, LOCK_FILE).length > 0;
+    const before = hadLock ? this.#git('show', `${base}:${LOCK_FILE}`).join('') : '{}';
+    const file = join(this.#root, LOCK_FILE);
+    const updated = updatedPackages(before, existsSync(file) ? readFileSync(file, 'utf8') : '{}');
+    if (updated.size === 0) return [];
+    return this.files().filter((path) =>
+      this.#content(path)?.packages.some((name) => updated.has(name)),
+    );
   }
 
   #testsOf(job: Job): string[] {
@@ -172,6 +208,7 @@ export class Sources {
         ...(target === undefined ? [] : [posix.join(posix.dirname(path), target)]),
         ...(CODE.test(path) ? namesIn(path, bytes.toString()) : []),
       ],
+      packages: CODE.test(path) ? importedPackages(bytes.toString()) : [],
     };
     this.#contents.set(path, content);
     return content;
