@@ -466,8 +466,8 @@ export interface Listener {
 
 /**
  * Result of a plain connection attempt: a listener accepted it; it was refused, so nobody listens;
- * no answer before the timeout; or the host name did not resolve (possibly because the name server
- * is down).
+ * no answer before the timeout; or no attempt was possible, because the host name did not resolve
+ * (the name server may be down) or this process has no file descriptor left.
  */
 export type ProbeResult = 'accepted' | 'refused' | 'silent' | 'unknown';
 

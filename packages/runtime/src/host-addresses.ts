@@ -89,4 +89,9 @@ const PROBE_ERRORS: Readonly<Record<string, ProbeResult>> = {
   ECONNREFUSED: 'refused',
   ENOTFOUND: 'unknown',
   EAI_AGAIN: 'unknown',
+  // This machine lacks what it needs for the attempt, which says nothing about the other.
+  EMFILE: 'unknown',
+  ENFILE: 'unknown',
+  ENOBUFS: 'unknown',
+  ENOMEM: 'unknown',
 };

@@ -1,3 +1,4 @@
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import {
   connect as connectHttp2,
@@ -7,6 +8,7 @@ import {
 import type { Settings } from 'node:http2';
 import { createServer, connect as connectTcp } from 'node:net';
 import type { AddressInfo } from 'node:net';
+import { promisify } from 'node:util';
 import { Client, credentials, status as grpcStatus } from '@grpc/grpc-js';
 import { ApiError } from '@relevo/base/errors';
 import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
@@ -742,6 +744,33 @@ describe('probe', () => {
   test('a host name that does not resolve is unknown', async () => {
     expect(await transport.probe('no-such-host.invalid:9', 5000)).toBe('unknown');
   });
+
+  test.skipIf(process.platform === 'win32')(
+    'a lack of file descriptors here is not the silence of the host',
+    async () => {
+      const { address } = await serve();
+      const program = `
+        import { openSync } from 'node:fs';
+        import { SILENT_LOGGER } from '@relevo/base/ports';
+        import { GrpcTransport } from '@relevo/runtime/grpc-transport';
+        const transport = new GrpcTransport({ logger: SILENT_LOGGER });
+        process.stdout.write('');
+        try {
+          for (let count = 0; count < 256; count++) openSync('/dev/null');
+        } catch {
+          process.stdout.write(await transport.probe('${address}', 60_000));
+        }`;
+      const command = 'ulimit -n 256; exec "$0" --input-type=module -e "$1"';
+      const { stdout } = await promisify(execFile)(
+        'sh',
+        ['-c', command, process.execPath, program],
+        {
+          cwd: import.meta.dirname,
+        },
+      );
+      expect(stdout).toBe('unknown');
+    },
+  );
 });
 
 test.each(['stream', 'connection'])(
