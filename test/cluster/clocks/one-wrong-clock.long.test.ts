@@ -83,12 +83,10 @@ test.each([
     };
 
     clocks.set(2, aheadMs);
-    const [finding, ...others] = await doctor();
-    expect([finding.subject, others]).toEqual(['broker 2', []]);
-    const [, sizeMs] = new RegExp(`(\\d+) ms ${way}`).exec(finding.found) ?? [];
-    expect(isAbout(sizeMs, YEAR_MS), finding.found).toBe(true);
     await until('a warning', () => warnings().length > 0);
     await untilMetric(aheadMs);
+    const found = expect.stringMatching(`node 2 is (365 d 0|364 d 23) h ${way}`);
+    expect(await doctor()).toMatchObject([{ subject: 'broker 2', found }]);
 
     clocks.set(2, 0);
     await untilMetric(0);
