@@ -120,6 +120,8 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       workloads.includes('undo') ? DAY_MS : prng.split('deletions').pick([0, 1_000, DAY_MS]),
     ),
   };
+  // Only a majority can outvote a clock that is wrong by years.
+  const farJumpMs = layout.nodes >= 3 ? 1_000 * DAY_MS : 2 * HOUR_MS;
   const isWild = prng.chance(0.3);
   const plan: SwarmPlan = {
     ...layout,
@@ -139,7 +141,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       read: { meanMs: 0.05, tailChance: 0.001, tailMs: 20 },
     },
     clockDrift: isTimed ? 1e-4 : prng.pick([0, 1e-4, 5e-3]),
-    clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, 2 * HOUR_MS]),
+    clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, farJumpMs]),
     snapshotEntries: prng.pick([3, 3, 15, 10_000]),
     settings: {
       ...drawSettings(prng.split('settings'), isDistant),
