@@ -23,6 +23,8 @@ import type { World } from '../world/world.ts';
 export interface DrillScript {
   /** Broker 0 is the only controller, so both others can fail. Default: all three are voters. */
   readonly hasOneVoter?: boolean;
+  /** Two more brokers join the three voters. Default: false. */
+  readonly hasFiveNodes?: boolean;
   /** Whether the cluster has an object store. Default: false. */
   readonly hasStore?: boolean;
   /** The brokers that run at the start. Default: all. */
@@ -65,6 +67,7 @@ export class Drill {
     this.cluster = new CheckedCluster(world, {
       store,
       ...(script.hasOneVoter === true && { voters: [0] }),
+      ...(script.hasFiveNodes === true && { brokers: 5, voters: [0, 1, 2] }),
       secrets: () => script.secrets ?? [CLUSTER_SECRET],
       snapshotEntries: script.snapshotEntries,
       settings: (id) => ({
@@ -172,7 +175,7 @@ export class Drill {
   /** Creates the topic, and sends a few records. The first replica leads. */
   async createTopic(
     replicas: readonly number[],
-    config: Readonly<Record<string, number | boolean>> = {},
+    config: Readonly<Record<string, string | number | boolean>> = {},
   ): Promise<void> {
     this.#mayLoseRecords = config['unclean.leader.election.enable'] === true;
     await this.client.admin.createTopic({ topic: TOPIC, assignment: [replicas], config });

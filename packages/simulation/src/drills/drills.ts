@@ -8,6 +8,7 @@ import type { Scenario } from '../cluster/run.ts';
 import { simulate } from '../cluster/run.ts';
 import { ARCHIVE_DRILLS } from './archive-drills.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
+import { CLOCK_DRILLS } from './clock-drills.ts';
 import { DAMAGE_DRILLS } from './damage-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
@@ -34,6 +35,7 @@ const SCRIPTS = [
   QUIET_DRILLS,
   EXPIRY_DRILLS,
   FUTURE_DRILLS,
+  CLOCK_DRILLS,
 ].flatMap((drills) => Object.entries(drills));
 
 export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);

@@ -1,4 +1,5 @@
 import { runScenario } from '@relevo/simulation/scenarios';
+import { CLOCK_DRILLS } from '#compiled/drills/clock-drills';
 import { expect, test } from 'vitest';
 
 test.each([
@@ -14,4 +15,8 @@ test.each([
   const { coverage } = await runScenario('wrong-clocks', seed, { profile });
   for (const kind of ['record', 'tombstone', 'restore point', 'deleted topic', 'idle group'])
     expect(coverage[`gone in time: ${kind}`], kind).toBeGreaterThan(0);
+});
+
+test.each(Object.keys(CLOCK_DRILLS))('the drill %s gives only right dates', async (profile) => {
+  expect((await runScenario('drills', 1, { profile })).acknowledged).toBeGreaterThan(0);
 });
