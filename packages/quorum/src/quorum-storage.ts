@@ -45,7 +45,7 @@ import {
   writeStateNow,
 } from './quorum-files.ts';
 import type { FoundState, StateOwner, VoterIdentity } from './quorum-files.ts';
-import { hasSpares, patiently } from '@relevo/log/files/descriptor-reserve';
+import { hasSpares, retryingOpens } from '@relevo/log/files/descriptor-reserve';
 import { refreshFiles } from '@relevo/log/recovery/refresh';
 
 const MIB = 2 ** 20;
@@ -306,7 +306,7 @@ export class QuorumStorage {
     const { disk } = this.#deps;
     await writeCheckpoint(this.#deps, directory, snapshot);
     const name = checkpointName(snapshot.index, snapshot.term);
-    for (const other of await patiently(disk, async () => checkpointNames(disk, directory))) {
+    for (const other of await retryingOpens(disk, async () => checkpointNames(disk, directory))) {
       if (other < name) disk.remove(`${directory}/${other}`);
     }
     if (snapshot.index > this.snapshotIndex) this.#snapshot = snapshot;

@@ -38,7 +38,7 @@ import { STATE_FILE, damaged } from './quorum-files.ts';
 import type { VoterIdentity } from './quorum-files.ts';
 import { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
-import { patiently, hasSpares } from '@relevo/log/files/descriptor-reserve';
+import { retryingOpens, hasSpares } from '@relevo/log/files/descriptor-reserve';
 
 const VOTER_FILE = 'quorum-voter';
 /** These files count the voter's restarts, to detect a restored backup. There are two, in case one is damaged. */
@@ -105,7 +105,7 @@ export class VoterDirectory {
    * disk fails.
    */
   open(): Promise<OpenedVoter> {
-    return patiently(this.#deps.disk, () => this.#openOrReplace());
+    return retryingOpens(this.#deps.disk, () => this.#openOrReplace());
   }
 
   async #openOrReplace(): Promise<OpenedVoter> {

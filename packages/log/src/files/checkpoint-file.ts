@@ -11,7 +11,7 @@ import type { Disk, DiskFile } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import { TEMPORARY_SUFFIX } from './file-names.ts';
 import { isDiskError, isUnreadable } from './log-error.ts';
-import { patiently } from './descriptor-reserve.ts';
+import { retryingOpens } from './descriptor-reserve.ts';
 
 const VERSION = '1';
 const VERSION_WITHOUT_CRC = '0';
@@ -57,7 +57,7 @@ export const replaceFileDurably = (
   path: string,
   bytes: Uint8Array,
   isCurrent: () => boolean = () => true,
-): Promise<void> => patiently(disk, () => replaceAndSync(disk, path, bytes, isCurrent));
+): Promise<void> => retryingOpens(disk, () => replaceAndSync(disk, path, bytes, isCurrent));
 
 async function replaceAndSync(
   disk: Disk,

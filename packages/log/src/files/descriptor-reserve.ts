@@ -40,12 +40,12 @@ export const hasSpares = (disk: Disk): boolean =>
   !(disk instanceof ReservingDisk) || disk.shortage() === undefined;
 
 /** Runs `work` again for as long as it fails for lack of descriptors. It must be safe to repeat. */
-export const patiently = <Result>(disk: Disk, work: () => Promise<Result>): Promise<Result> =>
-  disk instanceof ReservingDisk ? disk.patiently(work) : work();
+export const retryingOpens = <Result>(disk: Disk, work: () => Promise<Result>): Promise<Result> =>
+  disk instanceof ReservingDisk ? disk.retryingOpens(work) : work();
 
 /** Removes a directory and its contents, once there is a descriptor to list it with. */
 export const removeTreePatiently = (disk: Disk, path: string): Promise<void> =>
-  patiently(disk, async () => disk.removeTree(path));
+  retryingOpens(disk, async () => disk.removeTree(path));
 
 export class ReservingDisk implements Disk {
   readonly replaceOffLoop: Disk['replaceOffLoop'];
@@ -60,7 +60,7 @@ export class ReservingDisk implements Disk {
     this.#disk = deps.disk;
     this.#deps = deps;
     const replace = deps.disk.replaceOffLoop;
-    this.replaceOffLoop = replace && ((...all) => this.patiently(() => replace(...all)));
+    this.replaceOffLoop = replace && ((...all) => this.retryingOpens(() => replace(...all)));
   }
 
   /** Takes the spare descriptors. */
@@ -90,7 +90,7 @@ export class ReservingDisk implements Disk {
   }
 
   /** The wait has no limit of its own, like that for a hung disk, and the same checks notice it. */
-  async patiently<Result>(work: () => Promise<Result>): Promise<Result> {
+  async retryingOpens<Result>(work: () => Promise<Result>): Promise<Result> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await work();
@@ -155,10 +155,10 @@ export class ReservingDisk implements Disk {
     this.#withSpares(() => this.#disk.syncDirectoryNow(directory));
   }
   syncDirectory(directory: string): Promise<void> {
-    return this.patiently(() => this.#disk.syncDirectory(directory));
+    return this.retryingOpens(() => this.#disk.syncDirectory(directory));
   }
   makeFiles(directory: string, files: ReadonlyMap<string, Uint8Array>): Promise<void> {
-    return this.patiently(() => this.#disk.makeFiles(directory, files));
+    return this.retryingOpens(() => this.#disk.makeFiles(directory, files));
   }
   exists(path: string): boolean {
     return this.#disk.exists(path);

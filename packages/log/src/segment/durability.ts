@@ -17,7 +17,7 @@ import { isDiskError, noRoomFor, lacksDescriptors, noDescriptors } from '../file
 import type { Segment } from './segment.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { JournalRound } from '../journal/journal-round.ts';
-import { patiently } from '../files/descriptor-reserve.ts';
+import { retryingOpens } from '../files/descriptor-reserve.ts';
 
 export interface DurabilityDeps {
   readonly journal?: JournalAccount | undefined;
@@ -329,8 +329,10 @@ export class Durability {
     const segments = this.#segments;
     const removed = this.#removed;
     const work: Promise<void>[] = [];
-    for (const segment of segments) work.push(patiently(this.#disk, () => syncSegment(segment)));
-    for (const path of this.#files) work.push(patiently(this.#disk, () => this.#syncFile(path)));
+    for (const segment of segments)
+      work.push(retryingOpens(this.#disk, () => syncSegment(segment)));
+    for (const path of this.#files)
+      work.push(retryingOpens(this.#disk, () => this.#syncFile(path)));
     if (this.#namesChanged) work.push(this.#disk.syncDirectory(this.#directory));
     if (this.#parentChanged) {
       work.push(this.#deps.syncParent?.() ?? this.#disk.syncDirectory(parentOf(this.#directory)));
