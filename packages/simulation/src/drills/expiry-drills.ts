@@ -51,7 +51,8 @@ export const EXPIRY_DRILLS: Readonly<Record<string, DrillScript>> = {
     ...withSettings({ 'log.disk.reserve.bytes': String(RESERVE_BYTES) }),
     run: fullDisk,
   },
-  'gap-erasure': { ...withSettings({ 'erasure.deadline.ms': '400000' }), run: erasure },
+  'gap-runs-out': { ...withSettings({ [PAUSE]: '20000' }), run: runsOut },
+  'gap-erasure': { ...withSettings({ 'erasure.deadline.ms': '400000' }), run: runsOut },
   'gap-older-level': { ...withSettings({ 'metadata.version.max': '20' }), run: olderLevel },
 };
 
@@ -218,8 +219,8 @@ async function fullDisk(drill: Drill): Promise<void> {
   await untilLeft(drill, 0);
 }
 
-/** The deadline caps the pause at 20 s. Until then, erasure spares the records too. */
-async function erasure(drill: Drill): Promise<void> {
+/** The pause ends by itself after 20 s, which is its setting, or the cap of the deadline for erasure. */
+async function runsOut(drill: Drill): Promise<void> {
   await fill(drill);
   await jump(drill, YEAR_MS);
   await drill.world.sleep(WATCH_MS);
