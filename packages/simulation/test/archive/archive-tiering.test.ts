@@ -13,6 +13,7 @@ const readAt = (stage: Stage, offset: number) => {
 test('an idle partition is tiered whole, with the offsets that Kafka lists', () =>
   staged({}, async (stage) => {
     await stage.create('t');
+    expect(await stage.read('t')).toEqual([]);
     expect(await stage.offset('t', 'latestTiered')).toBe(-1);
     const receipts = await stage.write('t', 0, 372);
     await stage.untilRemote('t');
