@@ -10,8 +10,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import { hostClock } from '@relevo/base/ports';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS, hostClock } from '@relevo/base/ports';
 import type { Clock, Principal } from '@relevo/base/ports';
 import {
   ApiVersionsApi,

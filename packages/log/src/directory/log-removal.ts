@@ -22,7 +22,7 @@ import type { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runNow } from '../files/steps.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
 import type { DirectoryParts } from './directory-parts.ts';
-import { removeTreePatiently } from '../files/descriptor-reserve.ts';
+import { removeTreeRetrying } from '../files/descriptor-reserve.ts';
 
 /**
  * The search for unused logs sees only directories, but a new log may exist only in the shared
@@ -124,7 +124,7 @@ export class LogRemoval {
       name === undefined ? [] : [durableLogs.remove(name), journal.drop(name, topicId)];
     await Promise.all([...removed, disk.syncDirectory(root)]);
     if (name !== undefined) this.#release(name, directory);
-    await removeTreePatiently(disk, deleted);
+    await removeTreeRetrying(disk, deleted);
     return true;
   }
 
@@ -166,7 +166,11 @@ export class LogRemoval {
       disk.removeTree(deleted);
       disk.rename(directory, deleted);
       await disk.syncDirectory(root);
-      await forget().finally(() => removeTreePatiently(disk, deleted));
+      try {
+        await forget();
+      } finally {
+        await removeTreeRetrying(disk, deleted);
+      }
     }
     await journal.drop(name, topicId);
     await durableLogs.remove(name);

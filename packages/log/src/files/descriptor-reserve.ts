@@ -44,7 +44,7 @@ export const retryingOpens = <Result>(disk: Disk, work: () => Promise<Result>): 
   disk instanceof ReservingDisk ? disk.retryingOpens(work) : work();
 
 /** Removes a directory and its contents, once there is a descriptor to list it with. */
-export const removeTreePatiently = (disk: Disk, path: string): Promise<void> =>
+export const removeTreeRetrying = (disk: Disk, path: string): Promise<void> =>
   retryingOpens(disk, async () => disk.removeTree(path));
 
 export class ReservingDisk implements Disk {

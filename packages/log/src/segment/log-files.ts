@@ -33,7 +33,7 @@ import { deletedDirectory } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
 import { JournalBackedFile } from '../journal/journal-backed-file.ts';
-import { assertSpares, removeTreePatiently } from '../files/descriptor-reserve.ts';
+import { assertSpares, removeTreeRetrying } from '../files/descriptor-reserve.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
@@ -206,7 +206,11 @@ export class LogFiles {
     await deps.disk.syncDirectory(parentOf(directory));
     // Delete the files even if the `renamed` callback fails. It may have failed because the disk is
     // full, and deleting the files frees space.
-    await renamed().finally(() => removeTreePatiently(deps.disk, deleted));
+    try {
+      await renamed();
+    } finally {
+      await removeTreeRetrying(deps.disk, deleted);
+    }
   }
 
   async #make(priority: Priority): Promise<void> {
