@@ -12,6 +12,7 @@ import {
 import { createServer, type Server } from 'node:net';
 import process from 'node:process';
 import { Worker } from 'node:worker_threads';
+import { STAT_OF_PIPE } from './stat-of-pipe.ts';
 
 const SOCKET = '.lock.socket';
 /** How often to try to bind the lock socket. A failed attempt removes the socket of a dead process. */
@@ -108,11 +109,11 @@ const ASK = `
   socket.once('error', ({ code }) => told(code === 'ECONNREFUSED' || code === 'ENOENT' ? ${REFUSED} : code === 'EACCES' ? ${DENIED} : 3));
 `;
 
-const inodeOf = (path: string): number | undefined =>
-  statSync(path, { throwIfNoEntry: false })?.ino;
+const inodeOf = (path: string): bigint | undefined =>
+  statSync(path, { ...STAT_OF_PIPE, throwIfNoEntry: false })?.ino;
 
 /** Removes a stale socket. If another process has replaced it in the meantime, the new one is restored. */
-function discard(path: string, stale: number | undefined): void {
+function discard(path: string, stale: bigint | undefined): void {
   const away = `${path}.stale.${process.pid}`;
   try {
     renameSync(path, away);

@@ -12,6 +12,7 @@
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { isMainThread } from 'node:worker_threads';
+import { STAT_OF_PIPE } from './stat-of-pipe.ts';
 
 /** The most text that waits for a slow output, in characters. */
 const QUEUED_LENGTH_MAX = 8 * 1024 * 1024;
@@ -186,7 +187,7 @@ function nonBlockingOf(fd: number): number | undefined {
   if (process.platform === 'win32') return undefined;
   let isPipe = false;
   try {
-    const stats = fstatSync(fd);
+    const stats = fstatSync(fd, STAT_OF_PIPE);
     isPipe = stats.isFIFO() || stats.isSocket();
     // A descriptor of its own keeps its mode, whatever other processes do with the inherited one.
     if (stats.isFIFO() || isatty(fd))

@@ -1,5 +1,6 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { realpathSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -33,5 +34,22 @@ test.skipIf(process.platform === 'win32')(
     expect(lines.filter(({ index }) => index === undefined)).toMatchObject([
       { event: 'the log works again', droppedLines: dropped },
     ]);
+  },
+);
+
+test.skipIf(process.platform === 'win32')(
+  'a log to a pipe does not make the program load a linked package twice',
+  () => {
+    const program = `
+    import { createRequire } from 'node:module';
+    import { logOutput } from '@relevo/runtime/log-output';
+    const { resolve } = createRequire(process.cwd() + '/');
+    resolve('@relevo/runtime/log-output');
+    logOutput(1).write(resolve('@relevo/base/version'));`;
+    const path = execFileSync(process.execPath, ['--input-type=module', '-e', program], {
+      cwd: import.meta.dirname,
+      encoding: 'utf8',
+    });
+    expect(path).toBe(realpathSync(path));
   },
 );
