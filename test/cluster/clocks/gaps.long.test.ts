@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
+import { blocksOf, commandsOf } from '../../guides/blocks.ts';
 import { API, clientOf } from '../../lib/http.ts';
 import { until } from '../../lib/wait.ts';
 import { DAY_MS, YEAR_MS, startWithClocks } from './shifted-clocks.ts';
 
 const TIMEOUT = { timeout: 240_000 };
-const PAUSE = 'backup.restore.pause.ms';
 const WEEK_MS = 7 * DAY_MS;
 
 async function site(brokers: number) {
@@ -132,12 +132,15 @@ test('an operator extends the pause of a single node, and ends it', TIMEOUT, asy
   await write();
   await restartAt(WEEK_MS);
   expect(await startOf()).toBe(0);
-  await command('config', 'set', `${PAUSE}=3d`);
+  const [extend, end, unset] = commandsOf(blocksOf('docs/operating/gaps.md')[0]).map(({ text }) =>
+    text.split(/ +#/)[0].split(' ').slice(1),
+  );
+  await command(...extend);
   for (const days of [0.9, 1.8]) await jumpTo(WEEK_MS + days * DAY_MS);
   expect(await startOf()).toBe(0);
 
-  await command('config', 'set', `${PAUSE}=0`);
-  await command('config', 'unset', PAUSE);
+  await command(...end);
+  await command(...unset);
   await until('retention by age', async () => (await startOf()) === 1);
   expect(await pause()).toBeUndefined();
 });
