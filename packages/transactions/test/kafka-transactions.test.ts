@@ -348,6 +348,11 @@ describe('after an unclean election', () => {
     cluster.boot(2);
     await world.until('the stale replica leads', () => it.leaderOf(1) === 2, 30_000);
     await it.untilAllServe([0, 2]);
+    await world.until(
+      'its log is open',
+      () => it.broker(2).partitions.led(it.at(1)) !== undefined,
+      5_000,
+    );
     await it.describe();
   }
 
