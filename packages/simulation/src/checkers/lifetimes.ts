@@ -42,6 +42,8 @@ export interface Pause {
   /** What was not due at this time must stay until `untilMs`. */
   readonly sinceMs: number;
   readonly untilMs: number;
+  /** The pause may end this much after `untilMs`. Default: 0. */
+  readonly slackMs?: number;
   /** What was due at this time must go in spite of the pause. Default: nothing must. */
   readonly catchUpMs?: number;
 }
@@ -108,9 +110,9 @@ export class Lifetimes {
   }
 
   #lastMs({ kind, latestMs }: Thing): number {
-    const { untilMs = -Infinity, catchUpMs = -Infinity } = this.pause ?? {};
+    const { untilMs = -Infinity, slackMs = 0, catchUpMs = -Infinity } = this.pause ?? {};
     // A tombstone's lifetime may have begun later than `latestMs` assumes.
     const mayWait = kind === 'tombstone' || (!RUNNING.has(kind) && latestMs > catchUpMs);
-    return Math.max(latestMs, this.#calmSinceMs, mayWait ? untilMs : -Infinity);
+    return Math.max(latestMs, this.#calmSinceMs, mayWait ? untilMs + slackMs : -Infinity);
   }
 }

@@ -247,6 +247,8 @@ async function longStop(stage: Stage): Promise<void> {
       lifetimes.pause = { sinceMs, untilMs: wokeMs + lengthMs, catchUpMs };
     };
     await (prng.chance(0.5) ? restartAll(stage, pass) : workload.suffering(async () => pass()));
+    // The pause begins when a controller notices the gap, and that one may have started late.
+    lifetimes.pause = { ...defined(lifetimes.pause, 'a pause'), slackMs: clocks.trueMs - wokeMs };
     return wokeMs;
   };
   const endAt = (untilMs: number): Promise<void> =>

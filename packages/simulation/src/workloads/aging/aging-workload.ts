@@ -255,12 +255,15 @@ export class AgingWorkload {
 
   /** Checks the dates of the restore points that the cluster makes by itself. */
   #checkPointDates(): void {
-    const { cluster } = this.#rig;
+    const { world, cluster } = this.#rig;
     const seen = new Set(cluster.image.points.keys());
+    // A point that is under way when all machines fall asleep has the date before the sleep.
+    let originMs = this.#nowMs() - world.nowMs;
     cluster.monitor.imageListeners.add((_, { points }) => {
       for (const { id, timeMs } of points.values()) {
-        if (!seen.has(id))
-          this.#checkDate('restore point', id, timeMs, this.#nowMs() - POINT_TAKES_MS);
+        if (seen.has(id)) continue;
+        this.#checkDate('restore point', id, timeMs, originMs + world.nowMs - POINT_TAKES_MS);
+        originMs = this.#nowMs() - world.nowMs;
         seen.add(id);
       }
     });
