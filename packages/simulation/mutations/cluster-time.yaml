@@ -113,7 +113,7 @@
   edits:
     - file: node/src/controller/controller-service.ts
       right: |-
-        await this.#deps.untilClockSettled?.();
+        await this.#deps.clock.untilSettled?.();
       wrong: |-
         await undefined;
   caughtBy: { scenario: drills, profile: clock-starting-controller, seed: 1 }

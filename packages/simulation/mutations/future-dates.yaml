@@ -108,3 +108,14 @@
         true
   caughtBy: { scenario: drills, profile: future-tick, seed: 1 }
   says: waits in silence
+
+- name: misdated-horizon-stays
+  why: Tombstones that were compacted while the clocks were a year ahead stay for a year.
+  edits:
+    - file: log/src/compaction/compacted-batch.ts
+      right: |-
+        header.nextOffset > rules.from || hasMisdatedHorizon(header, rules);
+      wrong: |-
+        header.nextOffset > rules.from;
+  caughtBy: { scenario: wrong-clocks, seed: 1378 }
+  says: late tombstone

@@ -14,6 +14,7 @@
  * Offsets, producer and leader epoch of a batch never change. All functions pause after some
  * records, because a batch can have hundreds of thousands.
  */
+import { isFutureDate } from '@relevo/base/future-dates';
 import { ByteWriter, varlongSize } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
@@ -38,6 +39,8 @@ import type { OffsetMap } from './offset-map.ts';
 
 /** Compaction yields after this many records, so that a large batch does not block the event loop. */
 export const RECORDS_PER_STEP = 250;
+/** A delete horizon is misdated if it is this much later than one that is set now. */
+const MISDATED_MS = 24 * 3_600_000;
 
 /** A long computation that yields now and then, so that the caller can let the event loop run. */
 export type Work<Result> = Generator<undefined, Result, void>;
@@ -131,7 +134,7 @@ export function* compactRecords(
 ): Work<LeftRecords> {
   const { header } = batch;
   const cursor = cursorOf(batch);
-  const isNew = header.nextOffset > rules.from;
+  const isNew = header.nextOffset > rules.from || hasMisdatedHorizon(header, rules);
   const horizonMs = isNew ? undefined : horizonOf(header);
   const isOver = horizonMs !== undefined && horizonMs <= rules.expiryMs && rules.dropsTombstones;
   /** The byte ranges of the records to keep, as a flat list: start, end, start, end, … */
@@ -201,6 +204,15 @@ export function* compactMarker(
  */
 const newHorizon = ({ nowMs, deleteRetentionMs }: CompactionRules): number =>
   Math.min(nowMs + deleteRetentionMs, TIMESTAMP_MIN_MS + 2 ** 52);
+
+/**
+ * Whether a clock that was far ahead has set the batch's delete horizon, so that it needs a new one.
+ * If the records are dated in the future too, today's clock may be the wrong one, and the horizon stays.
+ */
+const hasMisdatedHorizon = (header: BatchHeader, rules: CompactionRules): boolean =>
+  (horizonOf(header) ?? -Infinity) > newHorizon(rules) + MISDATED_MS &&
+  header.maxTimestamp > NO_TIMESTAMP &&
+  !isFutureDate(header.maxTimestamp, rules.nowMs);
 
 const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefined =>
   (attributes & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestamp;

@@ -2,6 +2,7 @@
  * One compaction run over a log. It yields every few milliseconds, so that the caller can throttle
  * it and let the event loop run. `log-compaction.ts` describes the algorithm.
  */
+import { isFutureDate } from '@relevo/base/future-dates';
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
@@ -195,6 +196,8 @@ export class CompactionPass {
     this.#assertCurrent();
     const { nowMs, expiryMs = nowMs, dropsTombstones } = this.#tools;
     const { deleteRetentionMs, segmentBytes } = this.#host.config();
+    // While expiry is paused, `nowMs` may be wrong, and so its horizons need another look afterwards.
+    const reviewMs = isFutureDate(nowMs, expiryMs) ? expiryMs + deleteRetentionMs + 1 : Infinity;
     let firstHorizonMs = Infinity;
     const rules: CompactionRules = {
       map: this.#map,
@@ -205,7 +208,7 @@ export class CompactionPass {
       deleteRetentionMs,
       dropsTombstones,
       onTombstonesKept: (horizonMs) => {
-        firstHorizonMs = Math.min(firstHorizonMs, horizonMs);
+        firstHorizonMs = Math.min(firstHorizonMs, horizonMs, reviewMs);
       },
       onTombstoneExpired: (offset) => {
         this.#removed.tombstonesRemovedBelow = offset + 1;
