@@ -9,7 +9,7 @@ import type { ThreadBudget } from './thread-budget.ts';
 import type { Clock, TimerHandle, Timers } from './time-ports.ts';
 
 export { ANONYMOUS } from './principal.ts';
-export { hostClock, isSettled } from './time-ports.ts';
+export { hostClock, isSettled, settledWallMs } from './time-ports.ts';
 export type { Clock, Principal, TimerHandle, Timers };
 
 export interface Random {

@@ -10,8 +10,9 @@ export interface Clock {
   wallMs(): number;
   /** The machine's own clock, if this one may differ from it. Read it with `hostClock`. */
   readonly host?: Clock;
-  /** Only a node's clock has this method. Call it through `isSettled`. */
+  /** Only a node's clock has these methods. See the functions `isSettled` and `settledWallMs`. */
   isSettled?(): boolean;
+  untilSettled?(): Promise<void>;
 }
 
 /** Returns the machine's own clock, for what must not depend on other nodes: leases, tokens and signatures. */
@@ -36,4 +37,10 @@ export interface Timers {
    * loop.
    */
   soon(run: () => void): void;
+}
+
+/** Returns `wallMs` as soon as it may be used to stamp something. */
+export async function settledWallMs(clock: Clock): Promise<number> {
+  await clock.untilSettled?.();
+  return clock.wallMs();
 }

@@ -29,7 +29,6 @@ type Assemble = (opened: Opened) => Assembled;
 
 export interface Opened extends NodeDeps {
   readonly clock: ClusterClock;
-  readonly untilClockSettled: () => Promise<void>;
   readonly settings: NodeSettings;
   readonly directory: LogDirectory;
   readonly onFatal: (reason: StartError) => void;
@@ -74,7 +73,6 @@ export class RunningNode implements Node {
         this.#node = this.#assemble({
           ...this.#deps,
           clock,
-          untilClockSettled: () => clock.untilSettled(),
           settings: this.settings,
           directory,
           onFatal: (reason) => this.#failed(reason),

@@ -16,6 +16,7 @@ import { overDistance } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import { settledWallMs } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { redactedMirrors } from '@relevo/mirrors/mirror-definitions';
@@ -65,7 +66,7 @@ export async function makePoint(
   const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
   const scope = defined(deps.image().archive, 'the archive of a point');
   const retentionLimits = await limitsInEffect(deps);
-  const id = newPointId(clock.wallMs(), random);
+  const id = newPointId(await settledWallMs(clock), random);
   const { image, timeMs, uploads } = await cut(deps, id, allowPartial);
   const lists = uploads.flatMap(({ partitions }) => partitions ?? []);
   const stale = allowPartial
@@ -145,7 +146,7 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
     );
   try {
     await askAll(methods.preparePoint, PREPARE_MS);
-    const timeMs = clock.wallMs();
+    const timeMs = await settledWallMs(clock);
     await askAll(methods.holdWatermarks, HOLD_MS);
     const image = current();
     // Give up if a partition's leader has changed since the backup began. Each broker backs up the

@@ -85,8 +85,6 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly publisher: MetadataPublisher;
-  /** Resolves when `clock` may be used to stamp and delete things. Default: it always may. */
-  readonly untilClockSettled?: () => Promise<void>;
   /** The balancer, which runs while this controller is active. Default: none. */
   readonly balancer?: Duty;
   /** Detects slow brokers from their heartbeats, and moves leadership away from them. Default: no detection. */
@@ -389,7 +387,7 @@ export class ControllerService {
     const mine = (): boolean => this.#state.name === 'activating' && this.#state.term === term;
     try {
       await (barrier ? propose(encodeRecords([])) : undefined);
-      await this.#deps.untilClockSettled?.();
+      await this.#deps.clock.untilSettled?.();
       if (!mine()) throw this.#refusal();
       this.#proposals.begin(publisher.image());
       const { clusterId, supported } = this.#options;

@@ -2,7 +2,7 @@
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { messageOf } from '@relevo/base/errors';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
-import { route } from '@relevo/base/ports';
+import { isSettled, route } from '@relevo/base/ports';
 import type { Counter, Ports, Route, TimerHandle } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/cluster-load';
 import type { ClusterImage, HiddenTopic } from '@relevo/controller/image';
@@ -12,6 +12,7 @@ import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/contr
 import { checkDeletionEnabled } from '../config/deletion-switch.ts';
 import { limitedUndoMs } from '../config/erasure-limits.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
+import { notController } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
 const REVIEW_EVERY_MS = 1000;
@@ -95,6 +96,8 @@ export class TopicDeletions {
    */
   beforeDeleting(): { readonly hideAtMs?: number } {
     checkDeletionEnabled(this.#deps.settings.current);
+    // Callers retry this error. Waiting here could let a later change overtake the deletion.
+    if (!isSettled(this.#deps.clock)) throw notController(undefined);
     return this.#periodMs > 0 ? { hideAtMs: this.#deps.clock.wallMs() } : {};
   }
 

@@ -38,7 +38,7 @@ function withClocks(aheadDays: number[], options: object, scenario) {
         .filter(([, seconds]) => seconds !== 0)
         .map(([key, seconds]) => [key.split('"')[1], Math.round((1000 * seconds) / DAY_MS)]);
     await daysAhead();
-    await scenario({ world, cluster, lines, shift, daysAhead, restart, named });
+    await scenario({ world, cluster, client, clock, lines, shift, daysAhead, restart, named });
   });
 }
 
@@ -152,3 +152,13 @@ test.each([
     expect(await daysAhead([1])).toEqual([21]);
   }),
 );
+
+test('a topic that is deleted while the time is in doubt is dated afterwards', () =>
+  withClocks([0, 0, 0], { voters: [0] }, async ({ world, cluster, client, clock, shift }) => {
+    for (const id of [1, 2]) await cluster.process(id).kill({ unsynced: 'keep' });
+    await world.sleep(3000);
+    shift(0, 0.5);
+    await client.admin.deleteTopic('on-0');
+    const [{ deletion }] = cluster.parts(0).image().hiddenTopics.values();
+    expect((deletion.deletedMs - clock.wallMs()) / DAY_MS).toBeCloseTo(0.5);
+  }));
