@@ -117,5 +117,5 @@
         header.nextOffset > rules.from || hasMisdatedHorizon(header, rules);
       wrong: |-
         header.nextOffset > rules.from;
-  caughtBy: { scenario: wrong-clocks, seed: 1378 }
+  caughtBy: { scenario: wrong-clocks, profile: all-wrong, seed: 1 }
   says: late tombstone
