@@ -43,13 +43,18 @@
   says: misdated|early
 
 - name: time-follows-jump
-  why: After a jump, a node uses its machine's clock until the others have answered.
+  why: After a jump, a node uses its machine's clock until the others have answered, also for a deletion.
   edits:
     - file: node/src/time/cluster-clock.ts
       right: |-
         if (this.#state === 'jumped') return
       wrong: |-
         if (false) return
+    - file: node/src/controller/topic-deletions.ts
+      right: |-
+        if (!isSettled(this.#deps.clock)) throw
+      wrong: |-
+        if (false) throw
   caughtBy: { scenario: drills, profile: clock-cut-controller, seed: 1 }
   says: N3
 
@@ -109,14 +114,30 @@
   says: N3
 
 - name: unsettled-controller
-  why: A node becomes the active controller before it knows the time.
+  why: A node becomes the active controller, and deletes topics, before it knows the time.
   edits:
     - file: node/src/controller/controller-service.ts
       right: |-
         await this.#deps.clock.untilSettled?.();
       wrong: |-
         await undefined;
+    - file: node/src/controller/topic-deletions.ts
+      right: |-
+        if (!isSettled(this.#deps.clock)) throw
+      wrong: |-
+        if (false) throw
   caughtBy: { scenario: drills, profile: clock-starting-controller, seed: 1 }
+  says: N3
+
+- name: unsettled-deletion
+  why: After a sleep, a deleted topic is dated with the time before it.
+  edits:
+    - file: node/src/controller/topic-deletions.ts
+      right: |-
+        if (!isSettled(this.#deps.clock)) throw
+      wrong: |-
+        if (false) throw
+  caughtBy: { scenario: drills, profile: clock-sleeping-controller, seed: 1 }
   says: N3
 
 - name: unsettled-lease

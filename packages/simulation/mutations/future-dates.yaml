@@ -117,5 +117,5 @@
         header.nextOffset > rules.from || hasMisdatedHorizon(header, rules);
       wrong: |-
         header.nextOffset > rules.from;
-  caughtBy: { scenario: wrong-clocks, profile: all-wrong, seed: 1 }
+  caughtBy: { scenario: wrong-clocks, profile: all-wrong, seed: 15 }
   says: late tombstone

@@ -86,7 +86,7 @@
         else if (next.message === undefined && !next.isReleased) void this.#readAgain(next);
       wrong: |-
         } else if (next.message === undefined && !next.isReleased) void this.#readAgain(next);
-  caughtBy: { scenario: swarm, profile: mqtt, seed: 11 }
+  caughtBy: { scenario: swarm, profile: mqtt, seed: 2 }
   says: 'D8:'
 
 - name: mqtt-epochs-ignored

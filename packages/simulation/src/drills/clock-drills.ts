@@ -25,6 +25,7 @@ export const CLOCK_DRILLS: Readonly<Record<string, DrillScript>> = {
   'clock-two-of-five': { ...FIVE, run: twoOfFive },
   'clock-holdover': { ...ONE_VOTER, run: holdover },
   'clock-cut-controller': { ...ONE_VOTER, run: cutController },
+  'clock-sleeping-controller': { ...ONE_VOTER, run: sleepingController },
   'clock-starting-controller': { ...ONE_VOTER, run: startingController },
   'clock-starting-broker': { ...ONE_VOTER, run: startingBroker },
   'clock-lonely-start': { ...THREE, run: lonelyStart },
@@ -89,6 +90,14 @@ async function cutController(drill: Drill): Promise<void> {
   await createOn(drill, 0);
   drill.cut(0, 2);
   shift(drill, 0);
+  await checkDeletion(drill);
+}
+
+/** The controller sleeps while the brokers are down, so that it waits for a majority afterwards. */
+async function sleepingController(drill: Drill): Promise<void> {
+  await createOn(drill, 0);
+  for (const id of [1, 2]) await drill.kill(id);
+  shift(drill, 0, 'client');
   await checkDeletion(drill);
 }
 
