@@ -25,7 +25,6 @@ import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WINDOW_BYTES } from '@relevo/runtime/grpc-options';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { stepClock } from '../../../test/lib/stepped-clock.ts';
 import { echo, echoStream, textCodec } from './transport-peer.ts';
 
 const LOCAL = '127.0.0.1:0';
@@ -833,7 +832,9 @@ test.each([3_600_000, -3_600_000])(
     onTestFinished(() => void server.close());
     const channel = dial(`127.0.0.1:${(server.address() as AddressInfo).port}`);
     const call = channel.call(echo, 'hello', { deadlineMs: 600_000 });
-    stepClock(stepMs);
+    const { now } = Date;
+    const stepped = vi.spyOn(Date, 'now').mockImplementation(() => now() + stepMs);
+    onTestFinished(() => stepped.mockRestore());
     await expect(call).rejects.toThrow(RpcError);
     expect(told).toEqual([expect.stringMatching(/^[56]\d{5}m$/)]);
   },
