@@ -3,6 +3,7 @@
  * other nodes, and decides by the rules in README.md. A new round replaces one that is running.
  */
 import { isFutureDate } from '@relevo/base/future-dates';
+import { brokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
@@ -23,6 +24,8 @@ const ANSWER_MS = 2000;
 const ROUND_TRIP_MAX_MS = CLOCK_TOLERANCE_MS / 2;
 /** An unsettled node waits this long for a majority, and then believes its machine. */
 const MAJORITY_WAIT_MS = 5000;
+/** A node that is no broker, and hears of no other node, has nobody to serve. So it waits longer. */
+const LONELY_WAIT_MS = 60_000;
 /** It also tries this many rounds, because one stall of its event loop can outlast that wait. */
 const MAJORITY_ROUNDS_MIN = 3;
 
@@ -61,6 +64,8 @@ export class Timekeeper implements Component {
   /** Whether this node's metadata has reached the term of an active controller, and so lists all nodes. */
   #knowsNodes = false;
   #brokerCount = 0;
+  /** Whether another node has asked for the time since this one's was last settled. */
+  #wasAsked = false;
   /** The latest time that a controller has recorded in the metadata. */
   #recordedMs = 0;
   /** Whether a majority has agreed on the clock's time. */
@@ -115,6 +120,7 @@ export class Timekeeper implements Component {
 
   #tell(caller: ReadClockRequest): ReadClockResponse {
     const { clock, otherNodes } = this.#deps;
+    this.#wasAsked = !clock.isSettled();
     // A caller that is new, or whose clock has moved, may change the vote.
     const originMs = caller.hostMs - clock.monotonicMs();
     const seenMs = this.#seenOriginsMs.get(caller.nodeId);
@@ -214,8 +220,15 @@ export class Timekeeper implements Component {
 
     this.#isAsking = false;
     if (this.#isOutdated) return this.#beginRound();
-    const waitMs = clock.isSettled() ? ROUND_INTERVAL_MS : UNSETTLED_INTERVAL_MS;
+    const waitMs = this.#awaitsMajority(round) ? UNSETTLED_INTERVAL_MS : ROUND_INTERVAL_MS;
     this.#timer = timers.after(waitMs, () => this.#beginRound());
+  }
+
+  /** Whether the time is unsettled, or is only a guess that nodes which are missing could correct. */
+  #awaitsMajority({ others, answered }: Round): boolean {
+    if (!this.#deps.clock.isSettled()) return true;
+    const canVote = others.size + 1 >= VOTING_NODES_MIN;
+    return canVote && !this.#isConfirmed && answered.size < others.size;
   }
 
   /** Without the cluster's metadata, the nodes that this one knows may be only a few of all. */
@@ -239,12 +252,15 @@ export class Timekeeper implements Component {
     const failures = (this.#failures ??= { sinceMs: clock.monotonicMs(), rounds: 0 });
     failures.rounds++;
     const waitedMs = clock.monotonicMs() - failures.sinceMs;
+    const isBroker = publisher.image().brokers.has(brokerId(this.#nodeId));
+    if (!isBroker && answered.size === 0 && !this.#wasAsked) return waitedMs >= LONELY_WAIT_MS;
     return failures.rounds >= MAJORITY_ROUNDS_MIN && waitedMs >= MAJORITY_WAIT_MS;
   }
 
   #confirm(originMs: number, own: ClockReading): void {
     this.#isConfirmed = true;
     this.#failures = undefined;
+    this.#wasAsked = false;
     this.#deps.clock.settle(originMs, own.hostOriginMs);
   }
 
@@ -252,6 +268,7 @@ export class Timekeeper implements Component {
     const { hostOriginMs } = this.#ownReading();
     this.#isConfirmed = false;
     this.#failures = undefined;
+    this.#wasAsked = false;
     this.#deps.clock.settle(hostOriginMs, hostOriginMs);
   }
 

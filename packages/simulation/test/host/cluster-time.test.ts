@@ -162,3 +162,25 @@ test('a topic that is deleted while the time is in doubt is dated afterwards', (
     const [{ deletion }] = cluster.parts(0).image().hiddenTopics.values();
     expect((deletion.deletedMs - clock.wallMs()) / DAY_MS).toBeCloseTo(0.5);
   }));
+
+test('a mere controller that starts cut off waits for its brokers', async () => {
+  const world = new World({ seed: 1 });
+  await world.run(async () => {
+    const settings = (id: number) => (id === 0 ? { 'process.roles': 'controller' } : {});
+    const cluster = new SimulatedCluster(world, { voters: [0], settings });
+    await cluster.start();
+    await world.sleep(1000);
+    await cluster.process(0).kill({ unsynced: 'keep' });
+    cluster.process(0).clock.wallOffsetMs = -365 * DAY_MS;
+    const { ranMs } = cluster.parts(1).image().lastRun;
+    const heal = world.cut(cluster.hostOf(0), cluster.hosts);
+    cluster.boot(0);
+    await world.sleep(15_000);
+    const lines = world.recordLines();
+    heal();
+    await cluster.untilReady();
+    await world.sleep(2000);
+    expect(cluster.parts(1).image().lastRun.ranMs).toBeGreaterThanOrEqual(ranMs);
+    expect(lines.filter(({ event }) => event.startsWith('deletion by age is paused'))).toEqual([]);
+  });
+});
