@@ -107,7 +107,7 @@
   edits:
     - file: node/src/time/timekeeper.ts
       right: |-
-        !this.#knowsNodes || !(controllerId === own.nodeId || answered.has(controllerId))
+        !this.#knowsNodes || !hasController
       wrong: |-
         false
   caughtBy: { scenario: drills, profile: clock-lonely-start, seed: 1 }

@@ -4,6 +4,8 @@
  */
 import { isFutureDate } from '@relevo/base/future-dates';
 import { brokerId } from '@relevo/base/ids';
+import { stretched } from '@relevo/base/local-health';
+import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
@@ -29,7 +31,8 @@ const LONELY_WAIT_MS = 60_000;
 /** It also tries this many rounds, because one stall of its event loop can outlast that wait. */
 const MAJORITY_ROUNDS_MIN = 3;
 
-export interface TimekeeperDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
+export interface TimekeeperDeps
+  extends LocalHealthDeps, Pick<Ports, 'timers' | 'logger' | 'metrics'> {
   readonly clock: ClusterClock;
   readonly publisher: MetadataPublisher;
   readonly otherNodes: Pick<OtherNodes, 'addresses' | 'call'>;
@@ -46,6 +49,8 @@ interface Round {
   readonly readings: ClockReading[];
   /** The nodes that have answered, also older ones that cannot tell their time. */
   readonly answered: Set<number>;
+  /** The nodes whose answers took too long to be of use. */
+  readonly late: Set<number>;
 }
 
 export class Timekeeper implements Component {
@@ -173,6 +178,7 @@ export class Timekeeper implements Component {
       hostOriginMs: this.#ownReading().hostOriginMs,
       readings: [],
       answered: new Set(),
+      late: new Set(),
     };
     this.#timer?.cancel();
     this.#round = round;
@@ -186,11 +192,12 @@ export class Timekeeper implements Component {
     const { clock, otherNodes } = this.#deps;
     const request = { nodeId: this.#nodeId, hostMs: clock.host.wallMs() };
     const sentMs = clock.monotonicMs();
-    const answer = await otherNodes.call(address, DiscoveryService.readClock, request, ANSWER_MS);
+    const timeoutMs = stretched(this.#deps, ANSWER_MS);
+    const answer = await otherNodes.call(address, DiscoveryService.readClock, request, timeoutMs);
     if (answer === 'tooOld') round.answered.add(nodeId);
     if (answer === 'tooOld' || answer === 'silent' || answer.nodeId !== nodeId) return;
     const roundTripMs = clock.monotonicMs() - sentMs;
-    if (roundTripMs > ROUND_TRIP_MAX_MS) return;
+    if (roundTripMs > ROUND_TRIP_MAX_MS) return void round.late.add(nodeId);
     const readAtMs = sentMs + roundTripMs / 2;
     const hostOriginMs = answer.hostMs - readAtMs;
     const confirmedOriginMs = answer.confirmedMs === 0 ? undefined : answer.confirmedMs - readAtMs;
@@ -238,10 +245,11 @@ export class Timekeeper implements Component {
   }
 
   /** Whether an unsettled node should stop waiting for a majority, after this round without one. */
-  #hasAskedEnough({ others, answered, readings }: Round, own: ClockReading): boolean {
+  #hasAskedEnough({ others, answered, late, readings }: Round, own: ClockReading): boolean {
     const { clock, publisher } = this.#deps;
     const controllerId = publisher.controller()?.id ?? -1;
-    if (!this.#knowsNodes || !(controllerId === own.nodeId || answered.has(controllerId))) {
+    const hasController = [own.nodeId, ...answered, ...late].includes(controllerId);
+    if (!this.#knowsNodes || !hasController) {
       this.#failures = undefined;
       return false;
     }

@@ -5,6 +5,8 @@ import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const DAY_MS = 86_400_000;
+const STALL_MS = 2500;
+const LONG_SESSIONS = { 'broker.session.timeout.ms': '60000' };
 
 /** Runs a cluster whose machines are `aheadDays` ahead, with one topic for each broker. */
 function withClocks(aheadDays: number[], options: object, scenario) {
@@ -184,3 +186,23 @@ test('a mere controller that starts cut off waits for its brokers', async () => 
     expect(lines.filter(({ event }) => event.startsWith('deletion by age is paused'))).toEqual([]);
   });
 });
+
+test('a node whose event loop keeps stalling gets ready all the same', () =>
+  withClocks(
+    [0, 0, 0],
+    { settings: () => LONG_SESSIONS },
+    async ({ world, cluster, daysAhead }) => {
+      await cluster.process(2).kill({ unsynced: 'keep' });
+      cluster.boot(2);
+      void (async () => {
+        for (let stall = 0; stall < 100; stall++) {
+          cluster.process(2).pause();
+          await world.sleep(STALL_MS);
+          cluster.process(2).resume();
+          await world.sleep(0.01);
+        }
+      })();
+      await world.until('it is ready', () => cluster.unready([2]).length === 0, 90 * STALL_MS);
+      expect(await daysAhead([0])).toEqual([0]);
+    },
+  ));
