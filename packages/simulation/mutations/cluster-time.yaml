@@ -103,13 +103,23 @@
   says: N3
 
 - name: time-without-controller
-  why: A node that starts cut off from all others believes its clock.
+  why: A node that starts cut off from all others soon believes its clock, and is slow to ask again.
   edits:
     - file: node/src/time/timekeeper.ts
       right: |-
         !this.#knowsNodes || !hasController
       wrong: |-
         false
+    - file: node/src/time/timekeeper.ts
+      right: |-
+        const LONELY_WAIT_MS = 60_000;
+      wrong: |-
+        const LONELY_WAIT_MS = 5000;
+    - file: node/src/time/timekeeper.ts
+      right: |-
+        return canVote && !this.#isConfirmed && answered.size < others.size;
+      wrong: |-
+        return false;
   caughtBy: { scenario: drills, profile: clock-lonely-start, seed: 1 }
   says: N3
 
