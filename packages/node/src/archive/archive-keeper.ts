@@ -32,6 +32,7 @@ import { makePoint } from './make-point.ts';
 import type { PointWish } from './make-point.ts';
 import { lastWholePoint, partialWarnings } from './partial-points.ts';
 import { PointAges } from './point-ages.ts';
+import { PointRequests } from './point-requests.ts';
 import { StoreHealth } from './store-health.ts';
 import { StoreHolds } from './store-holds.ts';
 
@@ -53,6 +54,9 @@ export class ArchiveKeeper {
   readonly health: StoreHealth;
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
+  readonly #requests = new PointRequests(this.turns, (allowPartial) =>
+    this.#point({ isRequested: true, allowPartial }),
+  );
   readonly #ages: PointAges;
   readonly #holds: StoreHolds;
   readonly #tasks: ArchiveTasks;
@@ -92,7 +96,7 @@ export class ArchiveKeeper {
       {
         what: 'make a restore point',
         isDue: () => this.#isPointDue,
-        run: () => this.#point({ isRequested: false, allowPartial: true }),
+        run: () => this.turns.run(() => this.#point({ isRequested: false, allowPartial: true })),
       },
       {
         what: 'update the list of restore points',
@@ -185,7 +189,7 @@ export class ArchiveKeeper {
     const { clock, timers } = this.#deps;
     for (const endMs = clock.monotonicMs() + REQUEST_MS; ;) {
       try {
-        return await this.#point({ isRequested: true, allowPartial });
+        return await this.#requests.next(allowPartial);
       } catch (error) {
         if (!(error instanceof ApiError) || error.code !== 'ARCHIVE_UNAVAILABLE') throw error;
         if (clock.monotonicMs() > endMs)
@@ -317,29 +321,28 @@ export class ArchiveKeeper {
     return archive;
   }
 
-  #point(wish: PointWish): Promise<Head> {
-    return this.turns.run(async () => {
-      const nowMs = this.#deps.clock.monotonicMs();
-      const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
-      const allowPartial =
-        wish.allowPartial &&
-        hasStoreUpkeep(this.#deps.image()) &&
-        failingMs >= overDistance(this.#deps, PARTIAL_AFTER_MS);
-      try {
-        await this.#checked();
-        await this.#publishLast();
-        const head = await makePoint(this.#deps, { ...wish, allowPartial }, this.#publishedOrderMs);
-        if (isWhole(head)) this.#failingSinceMs = undefined;
-        await this.#deps.catalog.publish(head);
-        this.#published = head.point;
-        this.#publishedOrderMs = orderOf(head);
-        return head;
-      } catch (error) {
-        this.#failingSinceMs ??= nowMs;
-        this.#failures.add(1);
-        throw error;
-      }
-    });
+  /** Call it within `turns`. */
+  async #point(wish: PointWish): Promise<Head> {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
+    const allowPartial =
+      wish.allowPartial &&
+      hasStoreUpkeep(this.#deps.image()) &&
+      failingMs >= overDistance(this.#deps, PARTIAL_AFTER_MS);
+    try {
+      await this.#checked();
+      await this.#publishLast();
+      const head = await makePoint(this.#deps, { ...wish, allowPartial }, this.#publishedOrderMs);
+      if (isWhole(head)) this.#failingSinceMs = undefined;
+      await this.#deps.catalog.publish(head);
+      this.#published = head.point;
+      this.#publishedOrderMs = orderOf(head);
+      return head;
+    } catch (error) {
+      this.#failingSinceMs ??= nowMs;
+      this.#failures.add(1);
+      throw error;
+    }
   }
 
   async #publishLast(): Promise<void> {

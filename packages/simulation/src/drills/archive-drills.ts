@@ -24,6 +24,7 @@ const STAGE = {
 
 export const ARCHIVE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'busy-points': { ...STAGE, run: busyPoints },
+  'crowded-point': { ...STAGE, run: crowdedPoint },
   'damaged-range': { ...STAGE, run: damagedRange },
   'slow-point': { ...STAGE, run: slowPoint },
   'removed-tombstone': { ...STAGE, run: removedTombstone },
@@ -56,6 +57,17 @@ async function createCompacted({
     await producer.send({ topic: TOPIC, key, value });
     world.tally.acknowledged++;
   };
+}
+
+/** Many requests wait for a restore point, as after timeouts. They must not get one each. */
+async function crowdedPoint(drill: Drill): Promise<void> {
+  const { backups } = drill.client.admin;
+  await drill.createTopic([1]);
+  const points = await Promise.all(Array.from({ length: 20 }, () => backups.create()));
+  const count = new Set(points.map(({ id }) => id)).size;
+  check(count <= 5, `20 waiting requests have made ${count} restore points`);
+  const later = await backups.create();
+  check(!points.some(({ id }) => id === later.id), 'a request has got an earlier restore point');
 }
 
 /** Takes backups while three leaders keep committing. Each backup must be consistent across the partitions. */
