@@ -119,3 +119,36 @@
         header.nextOffset > rules.from;
   caughtBy: { scenario: wrong-clocks, profile: all-wrong, seed: 15 }
   says: late tombstone
+
+- name: future-records-stay
+  why: Retention stops at records that are dated in the future.
+  edits:
+    - file: replicas/src/cleanup/future-records.ts
+      right: |-
+        log.firstSegmentEndsMs(wallMs)
+      wrong: |-
+        -1
+  caughtBy: { scenario: drills, profile: future-records, seed: 1 }
+  says: retention does not delete just the records from the future
+
+- name: future-uploads-stay
+  why: Retention stops at uploads that are dated in the future.
+  edits:
+    - file: replicas/src/cleanup/future-records.ts
+      right: |-
+        archive.oldestEndsMs(partition)
+      wrong: |-
+        -1
+  caughtBy: { scenario: drills, profile: future-tiered-records, seed: 1 }
+  says: retention does not delete just the records from the future
+
+- name: future-records-go-at-once
+  why: Records that seem to be dated in the future are deleted when that is noticed.
+  edits:
+    - file: replicas/src/cleanup/future-records.ts
+      right: |-
+        this.#leftMs(partition, notice) > 0 || keptFrom()
+      wrong: |-
+        keptFrom()
+  caughtBy: { scenario: drills, profile: future-records, seed: 1 }
+  says: records from the future have expired early

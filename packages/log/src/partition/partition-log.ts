@@ -608,6 +608,12 @@ export class PartitionLog {
     return this.#retention.apply(nowMs, highWatermark, hold, local);
   }
 
+  /** The date by which retention judges the first segment, or -1 if that is empty. Throws a LogError. */
+  firstSegmentEndsMs(nowMs: number): number {
+    const { health, segments } = this.#parts;
+    return segments.first.sizeBytes === 0 ? -1 : health.reading(() => segments.first.endsMs(nowMs));
+  }
+
   /** The time until retention next has work to do, if nothing is appended. Throws a LogError. */
   retentionDueInMs(nowMs: number, local?: RetentionConfig): number {
     return this.#retention.dueInMs(nowMs, local);

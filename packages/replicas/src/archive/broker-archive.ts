@@ -230,6 +230,11 @@ export class BrokerArchive implements BackgroundWork {
     return led.retention.keptBytes;
   }
 
+  /** See `RemoteRetention.oldestEndsMs`. */
+  oldestEndsMs(partition: Partition): number {
+    return this.#find(partition)?.retention.oldestEndsMs ?? -1;
+  }
+
   /**
    * Stops local retention from deleting segments whose copies in the object store are not verified.
    * Retention must keep the offsets from `from` on. It calls `kept` with the number of bytes that

@@ -53,6 +53,13 @@ export class RemoteRetention {
     return this.#isExpired(this.#oldest.range, this.#spareBytes(pointer.bytes));
   }
 
+  /** The date of the oldest upload that retention judges by age, or -1 if none is known. */
+  get oldestEndsMs(): number {
+    const { pointer } = this.#uploader.partition;
+    if (!hasRemotePart(pointer) || this.#oldest?.from !== pointer.startOffset) return -1;
+    return this.#oldest.range.endsMs;
+  }
+
   /** The time until retention has uploads to delete, if nothing more is appended or uploaded. */
   get dueInMs(): number {
     if (this.isDue) return 0;

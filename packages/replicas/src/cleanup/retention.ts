@@ -32,6 +32,8 @@ import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { MinCommittedOffset } from '@relevo/replication/min-committed-offsets';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
 import type { BackgroundWork } from '../quiescence.ts';
+import { FutureRecords } from './future-records.ts';
+import type { RecordDeletions } from './record-deletions.ts';
 import type { MinOffsetReports } from './min-offset-reports.ts';
 import type { Lease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
@@ -56,6 +58,7 @@ export interface RetentionDeps {
   readonly lease: Lease;
   readonly space: FreeSpace;
   readonly archive: BrokerArchive;
+  readonly deletions: RecordDeletions;
   readonly minOffsets: MinOffsetReports;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
@@ -68,11 +71,13 @@ export class Retention implements BackgroundWork {
    */
   readonly #gaveUp = new WeakSet<LeaderRole>();
   readonly #kept = new WeakMap<LeaderRole, Kept>();
+  readonly #futureRecords: FutureRecords;
   #keptBytes = 0;
   #closed = false;
 
   constructor(deps: RetentionDeps) {
     this.#deps = deps;
+    this.#futureRecords = new FutureRecords(deps);
   }
 
   /** Applies retention to all non-idle logs. If the disk is nearly full, also to idle tiered or paused logs. */
@@ -96,7 +101,8 @@ export class Retention implements BackgroundWork {
     const pausedMs = partition.retentionPausedUntilMs - nowMs;
     // Even paused retention must expire producer ids, and delete segments below the log start.
     const restMs = pausedMs > 0 ? log.retentionDueInMs(nowMs, UNLIMITED) : Infinity;
-    return Math.min(Math.max(log.retentionDueInMs(nowMs), pausedMs), restMs, localMs);
+    const dueInMs = Math.min(log.retentionDueInMs(nowMs), this.#futureRecords.dueInMs(partition));
+    return Math.min(Math.max(dueInMs, pausedMs), restMs, localMs);
   }
 
   /**
@@ -207,7 +213,14 @@ export class Retention implements BackgroundWork {
     if (partition.localLogStartOffset > before) deleted(hold);
     if (!isPaused) keptBytes += archive.expire(partition, { holdNow, deleted });
     this.#noteKept(role, keptBytes);
+    this.#futureRecords.review(partition, role, () => this.#keptFrom(partition));
     return keptBytes;
+  }
+
+  /** The offset from which a leader must keep expired records, for a reader or for a pause of any kind. */
+  #keptFrom(partition: Partition): number {
+    if (this.#deps.expiry.pause() !== undefined && !this.#needsRoom(partition)) return 0;
+    return this.holdOn(partition)?.from ?? Infinity;
   }
 
   /**

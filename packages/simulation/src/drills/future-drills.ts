@@ -27,11 +27,18 @@ const settings = {
 };
 const ALONE = { hasOneVoter: true, booted: [0], settings };
 const PAIR = { ...ALONE, booted: [0, 1] };
+const TIERED = { 'remote.storage.enable': true, 'local.retention.ms': 100, 'segment.ms': 1_000 };
 
 export const FUTURE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'follower-ahead': { ...PAIR, run: followerAhead },
   'future-point': { ...ALONE, hasStore: true, run: futurePoint },
   'future-deletion': { ...ALONE, run: futureDeletion },
+  'future-records': { ...PAIR, run: (drill) => futureRecords(drill, {}) },
+  'future-tiered-records': {
+    ...PAIR,
+    hasStore: true,
+    run: (drill) => futureRecords(drill, TIERED),
+  },
   'future-back-off': { ...ALONE, run: futureBackoff },
   'future-tick': { ...ALONE, run: futureTick },
 };
@@ -108,6 +115,34 @@ async function futureDeletion(drill: Drill): Promise<void> {
   await setClock(drill, 0, 0);
   await world.sleep(LIFETIME_MS);
   check(cluster.image.hiddenTopics.size === 0, 'the topic from the future is not purged');
+}
+
+/** The log starts with records that its leader has stamped while its clock was ahead. */
+async function futureRecords(drill: Drill, config: Partial<typeof TIERED>): Promise<void> {
+  const { world, cluster, client } = drill;
+  const start = async (): Promise<number | undefined> =>
+    (await client.admin.listOffsets({ topic: TOPIC, at: 'earliest' }))[0]?.offset;
+  const setClocks = (aheadMs: number): Promise<unknown> =>
+    Promise.all([0, 1].map((id) => setClock(drill, id, aheadMs)));
+  await setClocks(ERROR_MS);
+  await drill.createTopic([0, 1], {
+    ...config,
+    'retention.ms': LIFETIME_MS,
+    'message.timestamp.type': 'LogAppendTime',
+    'message.timestamp.after.max.ms': 1_000,
+  });
+  await world.sleep(WATCH_MS);
+  const dated = drill.acknowledged;
+  await setClocks(0);
+  await drill.send();
+  await world.sleep(LIFETIME_MS - 2 * WATCH_MS);
+  check((await start()) === 0, 'records from the future have expired early');
+  await world.sleep(2 * WATCH_MS);
+  check((await start()) === dated, 'retention does not delete just the records from the future');
+  await world.sleep(2 * LIFETIME_MS);
+  check((await start()) === dated + 1, 'retention has stopped behind records from the future');
+  const kept = storedLog(cluster.replica(1), `${TOPIC}-0`);
+  check(kept.length === 0, 'the follower keeps the records from the future');
 }
 
 /** The broker that began the back-off is gone when the clock is back. */
