@@ -4,6 +4,7 @@ export type { DefaultInput, RelevoOptions } from './relevo.ts';
 export type { ClientLogger } from './client-logger.ts';
 export type { ConnectionStatus, StatusListener } from '@relevo/client-connection/connection-status';
 export type { AcknowledgementTimes, ClientMetrics } from './figures.ts';
+export type { StallCause } from '@relevo/base/stall-causes';
 export type { Health, HealthOptions, HealthProblem, PartHealth } from './health/health.ts';
 export type { MetricsRegistry } from './metric-family.ts';
 export type { Isolation } from './isolation.ts';

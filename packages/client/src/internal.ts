@@ -10,6 +10,9 @@ export { callError } from '@relevo/client-connection/errors';
 export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
+export type { Activity } from './health/health.ts';
+export { PendingCalls } from './health/pending-calls.ts';
+export { errorKind, reportActivity } from './health/reporting.ts';
 export { metricFamily } from './metric-family.ts';
 export type { Register } from './metric-family.ts';
 export {

@@ -25,6 +25,8 @@ export class OpenReaders {
   readonly #labels = new Map<Reader, ReaderLabel & { readonly activity: () => Activity }>();
   /** The error of each failed group consumer or worker, by name, until a new one with that name opens. */
   readonly #failures = new Map<string, string>();
+  /** Readers of libraries, which open and close on their own. */
+  readonly #reported = new Set<{ readonly name: string; readonly activity: () => Activity }>();
   #warnAt = MANY;
 
   constructor(logger: Logger) {
@@ -41,6 +43,8 @@ export class OpenReaders {
       ...label,
       ...activity(),
     }));
+    for (const { name, activity } of this.#reported)
+      all.push({ name, isMember: true, ...activity() });
     for (const [name, message] of this.#failures)
       all.push({
         name,
@@ -63,6 +67,13 @@ export class OpenReaders {
       'many readers are open: close those that you no longer read, because they keep their streams and records',
       { readerCount: this.#labels.size, most },
     );
+  }
+
+  /** Adds a library's reader to `activities`, until the returned function is called. */
+  report(name: string, activity: () => Activity): () => void {
+    const entry = { name, activity };
+    this.#reported.add(entry);
+    return () => void this.#reported.delete(entry);
   }
 
   /** Unregisters a closed consumer or worker. If it failed, `error` is kept for health checks. */

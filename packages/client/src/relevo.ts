@@ -29,6 +29,7 @@ import type { ClientMetrics } from './figures.ts';
 import { HealthCheck } from './health/health-check.ts';
 import type { Health, HealthOptions } from './health/health.ts';
 import type { MetricsRegistry } from './metric-family.ts';
+import { setActivityReport } from './health/reporting.ts';
 import { OpenReaders } from './open-readers.ts';
 import type { ReaderLabel } from './open-readers.ts';
 import { setMemberFactory } from './processor/member-factory.ts';
@@ -165,6 +166,7 @@ export class Relevo {
     this.#tracing = tracing;
     this.#producers = new Producers(ports);
     this.#readers = new OpenReaders(ports.logger);
+    setActivityReport(this, (name, activity) => this.#readers.report(name, activity));
     this.#shutdown = new Shutdown({
       ports,
       readers: this.#readers,

@@ -5,6 +5,7 @@
 import type { Ports } from '@relevo/base/ports';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { HandlerTrouble } from '../handlers/handler-state.ts';
+import { SLOW_MS } from '../health/pending-calls.ts';
 import type { Ownership } from './ownership.ts';
 
 /** A record or batch that the application is processing, in a handler or a for-await loop. */
@@ -15,12 +16,6 @@ export interface BusyRecords<Partition = Ownership> {
   readonly offset: number;
   readonly lastOffset: number;
 }
-
-/**
- * A record that takes this long to process is logged as slow. It is half the default of
- * `group.stall.ms`, so the warning is already there when brokers report the group as stalled.
- */
-const SLOW_MS = 30_000;
 
 export class SlowRecords {
   /** Whether handlers have a `timeoutMs`. If so, none is reported as hanging. */

@@ -5,6 +5,7 @@
  * hanging handler is excused during a cluster outage, because it may just be waiting for a send.
  */
 import type { Clock } from '@relevo/base/ports';
+import { mainCauseFirst } from '@relevo/base/stall-causes';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import { checkNames, within } from '@relevo/client-connection/options';
 import type { OpenReaders } from '../open-readers.ts';
@@ -66,7 +67,8 @@ export class HealthCheck {
       .filter(({ isMember, state }) => isMember && state === 'starting')
       .map(({ name }) => `${name}: it has not joined yet`);
     const closing = shutdown.hasBegun ? ['close was called'] : [];
-    const reasons = [...fatal, ...outages, ...starting, ...closing];
+    const rejected = [...messagesOf('refused'), ...messagesOf('superseded')];
+    const reasons = [...fatal, ...rejected, ...outages, ...starting, ...closing];
     return { isLive, isReady: reasons.length === 0, reasons, readers, writers };
   }
 
@@ -83,9 +85,17 @@ export class HealthCheck {
   }
 }
 
-function partOf(name: string, { state, problems: all }: Activity): PartHealth {
-  const problems = all
+/** Turns raw activity into what is reported: problems that have lasted, the main one first. */
+export function partOf(name: string, activity: Activity): PartHealth {
+  const { state, oldestUnfinishedMs } = activity;
+  const problems = activity.problems
     .filter(({ forMs = Infinity }) => forMs >= LASTING_MS)
-    .map((each) => (each.forMs === undefined ? each : { ...each, forMs: Math.round(each.forMs) }));
-  return { name, state: problems.length > 0 && state !== 'failed' ? 'stalled' : state, problems };
+    .map((each) => (each.forMs === undefined ? each : { ...each, forMs: Math.round(each.forMs) }))
+    .toSorted(mainCauseFirst);
+  return {
+    name,
+    state: problems.length > 0 && state !== 'failed' ? 'stalled' : state,
+    ...(oldestUnfinishedMs !== undefined && { oldestUnfinishedMs: Math.round(oldestUnfinishedMs) }),
+    problems,
+  };
 }

@@ -1,4 +1,5 @@
 /** What `Relevo.health` reports. */
+import type { StallCause } from '@relevo/base/stall-causes';
 
 export interface HealthOptions {
   /** A handler without `timeoutMs` that hangs for this long makes `isLive` false. From 30,000 to Infinity. Default: 600,000. */
@@ -23,23 +24,20 @@ export interface PartHealth {
   readonly name: string;
   /** `stalled` means that at least some work makes no progress, and `problems` says why. */
   readonly state: 'starting' | 'idle' | 'working' | 'paused' | 'stalled' | 'failed';
+  /** How long the oldest unfinished work has been waiting in this process. Missing if there is none. */
+  readonly oldestUnfinishedMs?: number;
+  /** The main problem comes first. */
   readonly problems: readonly HealthProblem[];
 }
 
 export interface HealthProblem {
-  readonly cause:
-    | 'unavailable'
-    | 'missing-topic'
-    | 'transaction'
-    | 'unread'
-    | 'hanging'
-    | 'failing'
-    | 'holding'
-    | 'stopped';
-  /** A human-readable description of the problem. */
+  readonly cause: StallCause;
+  /** A human-readable description of the problem. It never quotes a key or a value. */
   readonly message: string;
   /** How long the problem has lasted, if that is known. */
   readonly forMs?: number;
+  /** The call that holds things up, for example `handler` or `onAssign`. */
+  readonly call?: string;
   readonly topic?: string;
   readonly partition?: number;
   readonly offset?: number;
