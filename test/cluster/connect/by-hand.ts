@@ -1,9 +1,11 @@
 /** Calls a connector without a worker, so that a test decides when each call happens, and when it arrives. */
+import { once } from 'node:events';
+import { createServer as createHttpServer, type RequestListener } from 'node:http';
 import { connect, createServer } from 'node:net';
 import { encode } from '@relevo/connect/values';
-import { onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { freePorts } from '../../lib/ports.ts';
-import { until } from '../../lib/wait.ts';
+import { pause, until } from '../../lib/wait.ts';
 
 export async function connectorOf(stage, document) {
   const { connector } = await stage.pipeline(document);
@@ -57,4 +59,38 @@ export async function holdingProxy(target: number, text: string) {
       for (const far of held) far.uncork();
     },
   };
+}
+
+/** An address that moves, as a name or a load balancer does in a failover. Open connections stay where they are. */
+export async function movingAddress(target: number) {
+  const [port] = await freePorts(1);
+  const server = createServer((near) => {
+    const far = connect(target, '127.0.0.1');
+    near.on('error', () => undefined).on('close', () => far.destroy());
+    far.on('error', () => undefined).on('close', () => near.destroy());
+    near.pipe(far).pipe(near);
+  }).listen(port, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  return { host: `127.0.0.1:${port}`, moveTo: (next: number) => void (target = next) };
+}
+
+/** An HTTP server that never closes a connection. Returns its port. */
+export async function serve(listener: RequestListener): Promise<number> {
+  const server = createHttpServer({ keepAliveTimeout: 600_000 }, listener).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close().closeAllConnections());
+  await once(server, 'listening');
+  return server.address().port;
+}
+
+/** Expects a sink to fail with `error` until `move` is called, and to open a partition within a few tries afterwards. */
+export async function expectToFollow(stage, sink, error: RegExp, move: () => unknown) {
+  const connector = await connectorOf(stage, { name: 'follows', topics: 'follows', sink });
+  const { signal } = new AbortController();
+  const partition = { topic: 'follows', topicId: 'id', partition: 0, offset: 0, checkpoint: '' };
+  const open = async () => (await connector.open({ ...partition, signal })).close?.();
+  await expect(open()).rejects.toThrow(error);
+  await move();
+  // Like a worker, wait before each try. A connection takes a moment to become idle.
+  const retry = () => pause(200).then(open);
+  await retry().catch(retry).catch(retry);
 }

@@ -6,6 +6,7 @@ import { DuckDb } from '../../lib/duckdb.ts';
 import { freePorts } from '../../lib/ports.ts';
 import { realInput } from '../../lib/real-input.ts';
 import { HDFS, startHdfs } from '../../lib/servers/hdfs.ts';
+import { expectToFollow, movingAddress, serve } from './by-hand.ts';
 import { check, deliver, fileSinkSuite, frozenServerTest, verify } from './file-sink-suite.ts';
 import { connectStage } from './stage.ts';
 
@@ -25,6 +26,22 @@ describe.skipIf('missing' in HDFS)('the HDFS sink', () => {
     const url = [`http://127.0.0.1:${(await freePorts(1))[0]}`, sink.url];
     expect(await check(stage, { ...sink, url })).toContain('can write');
     expect(await check(stage, { ...sink, user: 'guest' })).toMatch(/^FatalError.*-chown -R guest/);
+  });
+
+  test('it leaves a standby when the address leads to the active name node', async () => {
+    const RemoteException = { exception: 'StandbyException', message: 'in state standby' };
+    const address = await movingAddress(
+      await serve((_, response) =>
+        response.writeHead(403).end(JSON.stringify({ RemoteException })),
+      ),
+    );
+    const sink = hdfs.sink('standby');
+    await expectToFollow(
+      stage,
+      { ...sink, url: `http://${address.host}` },
+      /StandbyException/,
+      () => address.moveTo(Number(new URL(sink.url).port)),
+    );
   });
 
   test('logs go from rotating files to HDFS, byte for byte', async () => {

@@ -6,7 +6,7 @@ import { BROKER, secureFiles } from '../../lib/secure-files.ts';
 import { startReceiver } from '../../lib/servers/http.ts';
 import { stepClock } from '../../lib/stepped-clock.ts';
 import { until } from '../../lib/wait.ts';
-import { checkOf, connectorOf } from './by-hand.ts';
+import { checkOf, connectorOf, movingAddress, serve } from './by-hand.ts';
 import { connectStage } from './stage.ts';
 
 const stage = connectStage();
@@ -29,6 +29,7 @@ const requests = (name, count) =>
     const found = server.requests().filter(({ url }) => url === `/${name}`);
     return found.length >= count && found;
   });
+const answering = (status) => (_, response) => response.writeHead(status).end();
 const header = (list, name) => list.map(({ headers }) => headers[name]);
 const ODD = [
   { key: 'é\r\nX: 1', value: '{"n":9007199254740993,"p":1.10}' },
@@ -168,4 +169,14 @@ test.each([
 ])('check warns of an error, unless it only rejects HEAD: %s', async (status, finding) => {
   const sink = await connectorOf(stage, pipeline(status));
   expect(await sink.check(AbortSignal.timeout(60_000))).toEqual([finding]);
+});
+
+test('a repeat takes a new connection, so it leaves a server that has been replaced', async () => {
+  const [old, next] = [await serve(answering(503)), await serve(answering(204))];
+  const address = await movingAddress(old);
+  await stage.write('replaced', [{ value: 'a' }]);
+  const { statuses } = await stage.start(pipeline('replaced', { url: `http://${address.host}` }));
+  await until('a failure', () => stage.lines.join().includes(`${address.host} answered 503`));
+  address.moveTo(next);
+  await until('the commit', () => statuses.at(-1)?.position === 'offset 1');
 });

@@ -1,6 +1,7 @@
 /** Truncations and unique indexes in a MongoDB target. */
-import { afterAll, beforeAll, test as anyTest } from 'vitest';
-import { MONGOD, startMongodb } from '../../lib/servers/mongodb.ts';
+import { afterAll, beforeAll, onTestFinished, test as anyTest } from 'vitest';
+import { MONGOD, mongodb, startMongodb } from '../../lib/servers/mongodb.ts';
+import { expectToFollow, movingAddress } from './by-hand.ts';
 import { connectStage } from './stage.ts';
 import { put, reaches, tableSinkTests, truncation, uniqueIndexTests } from './table-sink-suite.ts';
 
@@ -42,4 +43,17 @@ test("Debezium's placeholder for bytes keeps the field", async () => {
   await stage.write('photos', [put(0, { photo: 'AA==' }), put(0, { photo, n: 2 })]);
   const worker = await stage.start(target.sink('photos'));
   await reaches(worker, () => target.rows('photos'), [{ id: 0, photo: 'AA==', n: 2 }]);
+});
+
+test('a direct connection leaves a secondary when its address leads to the primary', async () => {
+  const secondary = await startMongodb(stage.directory);
+  onTestFinished(() => secondary.close());
+  const direct = new mongodb.MongoClient(`${secondary.url}/?directConnection=true`);
+  await direct.db('admin').command({ replSetStepDown: 3_600, force: true });
+  await direct.close();
+  const address = await movingAddress(secondary.port);
+  const url = `mongodb://root:hunter2@${address.host}/?directConnection=true`;
+  await expectToFollow(stage, { kind: 'mongodb', url, database: 'shop' }, /not .*primary/, () =>
+    address.moveTo(server.port),
+  );
 });

@@ -4,6 +4,7 @@ import { createServer, request } from 'node:http';
 import { pipelineTemplate } from '@relevo/connect';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { MINIO, startMinio } from '../../lib/servers/minio.ts';
+import { expectToFollow, movingAddress, serve } from './by-hand.ts';
 import { check, deliver, fileSinkSuite, frozenServerTest, verify } from './file-sink-suite.ts';
 import { connectStage } from './stage.ts';
 
@@ -17,6 +18,18 @@ describe.skipIf('missing' in MINIO)('the S3 sink', () => {
 
   fileSinkSuite(stage, () => minio);
   frozenServerTest(stage, () => minio);
+
+  test('it leaves a server that is out of service when the address leads to another', async () => {
+    const address = await movingAddress(
+      await serve((_, response) =>
+        response
+          .writeHead(503)
+          .end('<Error><Code>SlowDown</Code><Message>drained</Message></Error>'),
+      ),
+    );
+    const sink = { ...minio.sink('follows'), endpoint: `http://${address.host}` };
+    await expectToFollow(stage, sink, /drained/, () => address.moveTo(minio.port));
+  });
 
   /** Notes the requests to MinIO. Like Google's service, it answers 404 to the deletion of a missing key. */
   async function watched() {

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { VERSION } from '@relevo/base/version';
 import type { CheckWarning } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
+import { closeIdle } from '../keep-alive.ts';
 import type { Tls } from '../tls.ts';
 
 export interface Message {
@@ -92,6 +93,11 @@ export class Endpoint {
     return {
       warning: `${what}; check "url" and "headers", unless the receiver answers only ${this.#settings.method}`,
     };
+  }
+
+  /** Makes the next request open a new connection. */
+  reconnect(): void {
+    closeIdle(this.#agent);
   }
 
   close(): void {

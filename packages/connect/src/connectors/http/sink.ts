@@ -59,15 +59,19 @@ export const create: ConnectorFactory<Sink<SinkRecord>> = (given, { name }) => {
   return {
     batchRecords: batch ?? 1,
     convert: (record) => record,
-    open: ({ topicId, timelineAt, partition, signal }) => ({
-      async write(records) {
-        const idOf: IdOf = (offset) =>
-          `${name}:${timelineAt?.(offset) ?? topicId}:${partition}:${offset}`;
-        if (batch === undefined)
-          for (const record of records) await endpoint.send(single(record, idOf), signal);
-        else if (records.length > 0) await sendBatch(endpoint, records, idOf, signal);
-      },
-    }),
+    open({ topicId, timelineAt, partition, signal }) {
+      // The worker opens the partition again after each failure.
+      endpoint.reconnect();
+      return {
+        async write(records) {
+          const idOf: IdOf = (offset) =>
+            `${name}:${timelineAt?.(offset) ?? topicId}:${partition}:${offset}`;
+          if (batch === undefined)
+            for (const record of records) await endpoint.send(single(record, idOf), signal);
+          else if (records.length > 0) await sendBatch(endpoint, records, idOf, signal);
+        },
+      };
+    },
     check: async (signal) => [await endpoint.check(signal)],
     close: () => Promise.resolve(endpoint.close()),
   };

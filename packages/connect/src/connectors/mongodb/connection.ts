@@ -91,6 +91,16 @@ export class Connection {
     );
   }
 
+  /**
+   * Rejects unless the server takes writes. With `directConnection`, the driver would stay with a
+   * former primary after its address has moved, so the next `connect` starts with new connections.
+   */
+  async requirePrimary(): Promise<void> {
+    if ((await this.db.command({ hello: 1 }))['isWritablePrimary'] === true) return;
+    await this.client.close();
+    throw new Error('this MongoDB server is not the primary');
+  }
+
   /** Starts a session whose reads, with the read concern `majority`, see all earlier writes. */
   async startCausalSession(): Promise<ClientSession> {
     const session = this.client.startSession({ causalConsistency: true });

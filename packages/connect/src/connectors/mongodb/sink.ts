@@ -77,6 +77,7 @@ async function open(
 ): Promise<Writer> {
   const { db } = connection;
   await connection.connect();
+  await connection.requirePrimary();
   if (!(await exists(connection, target.collectionName)))
     await db.createCollection(target.collectionName).catch((error: unknown) => {
       if (codeOf(error) !== NAMESPACE_EXISTS) throw error;

@@ -67,6 +67,8 @@ class HdfsStore implements Store {
   readonly #settings: Settings;
   /** The URLs of the name nodes, beginning with the one that answered last. */
   #nameNodes: readonly string[];
+  /** While calls fail, no connection is kept, because it would stay with a standby after its address has moved. */
+  #isFailing = false;
 
   constructor(settings: Settings) {
     this.name = `${settings.path} in HDFS`;
@@ -171,13 +173,16 @@ class HdfsStore implements Store {
     for (const node of this.#nameNodes) {
       try {
         const url = `${node}/webhdfs/v1${encoded}?${search}`;
+        const headers = this.#isFailing ? { connection: 'close' } : {};
         const answer = await timed(timeout, signal, (signal) =>
-          this.#fetch(url, { method, signal }),
+          this.#fetch(url, { method, headers, signal }),
         );
         this.#nameNodes = [...new Set([node, ...this.#nameNodes])];
+        this.#isFailing = false;
         return answer;
       } catch (error) {
         if (error instanceof FatalError || error instanceof NotFoundError) throw error;
+        this.#isFailing = true;
         failures.push(error);
       }
     }

@@ -1,16 +1,21 @@
 /** Objects in S3, or in a store with its API. It cannot rename, so a move is a copy on the server and a deletion. */
 import { Buffer } from 'node:buffer';
 import { createHash, randomUUID } from 'node:crypto';
+import * as http from 'node:http';
+import * as https from 'node:https';
 import type { CompletedPart, CreateMultipartUploadRequest, S3 } from '@aws-sdk/client-s3';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { checked, duration, flag } from '../../pipeline/settings.ts';
+import { closeIdle } from '../keep-alive.ts';
 import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
 import { timed } from './store.ts';
 import type { Bytes, Store, StoredFile } from './store.ts';
 
+/** The AWS SDK's own defaults. */
+const AGENT = { keepAlive: true, maxSockets: 50 };
 /** The part size of multipart uploads, which is S3's minimum. */
 const PART_BYTES = 5 * 1024 * 1024;
 /** Copying a large object is slow, so the timeout of a copy is multiplied by `maxSize` / COPY_BYTES. */
@@ -74,6 +79,7 @@ export const create: ConnectorFactory<Sink> = (given, context) => {
     secretAccessKey,
     sessionToken,
   } = settings;
+  const agents = { httpAgent: new http.Agent(AGENT), httpsAgent: new https.Agent(AGENT) };
   const client = new (driver('@aws-sdk/client-s3', context).S3)({
     ...(region && { region }),
     ...(endpoint && { endpoint }),
@@ -81,22 +87,25 @@ export const create: ConnectorFactory<Sink> = (given, context) => {
       secretAccessKey && {
         credentials: { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) },
       }),
+    requestHandler: agents,
     forcePathStyle: settings.pathStyle ?? endpoint !== undefined,
     // Many other stores lack the newer checksums. Content-MD5 covers the content.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
   });
-  return fileSink(new S3Store(client, settings), settings, context);
+  return fileSink(new S3Store(client, Object.values(agents), settings), settings, context);
 };
 
 class S3Store implements Store {
   readonly name: string;
   readonly #s3: S3;
+  readonly #agents: readonly http.Agent[];
   readonly #settings: Settings;
   /** The prefix of all object keys. It is empty or ends with "/". */
   readonly #prefix: string;
 
-  constructor(client: S3, settings: Settings) {
+  constructor(client: S3, agents: readonly http.Agent[], settings: Settings) {
+    this.#agents = agents;
     this.#s3 = client;
     this.#settings = settings;
     this.#prefix = [...settings.prefix.split('/').filter(Boolean), ''].join('/');
@@ -224,6 +233,7 @@ class S3Store implements Store {
     const { timeout, bucket, accessKeyId } = this.#settings;
     return timed(timeout * timeouts, signal, (abortSignal) => send({ abortSignal })).catch(
       (error: Error) => {
+        if (!isMissingKey(error)) this.#agents.forEach(closeIdle);
         const arn = `arn:aws:s3:::${bucket}`;
         // An expired token is fatal only if it comes from the settings. The AWS SDK renews the
         // token of an IAM role by itself.

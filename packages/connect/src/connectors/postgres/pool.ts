@@ -1,6 +1,8 @@
 /** The partitions of a worker share a few connections. */
 import { Semaphore } from '@relevo/base/semaphore';
 import { onAbort } from '@relevo/client/internal';
+import { isRefusal } from '../../errors.ts';
+import { classified } from './refusals.ts';
 import type { Session } from './session.ts';
 
 export class Pool {
@@ -14,7 +16,10 @@ export class Pool {
     this.#connect = connect;
   }
 
-  /** If `work` fails or `signal` is aborted, its transaction is rolled back. */
+  /**
+   * If `work` fails or `signal` is aborted, its transaction is rolled back. Unless a record is at
+   * fault, the idle connections are closed too: after a failover, they may stay read-only for ever.
+   */
   async use<Result>(
     signal: AbortSignal,
     work: (session: Session) => Promise<Result>,
@@ -29,6 +34,8 @@ export class Pool {
       return await work(session);
     } catch (error) {
       await session?.query('ROLLBACK').catch(() => session?.close());
+      if (!signal.aborted && !isRefusal(classified(error)))
+        for (const each of [session, ...this.#idle.splice(0)]) each?.close();
       throw error;
     } finally {
       stopListening();

@@ -17,8 +17,8 @@ export interface Slot {
 }
 
 export async function requireReplication(session: Session): Promise<void> {
-  const { problem } = await session.one<{ problem: string | null }>(
-    `SELECT CASE
+  const { problem, isStandby } = await session.one<{ problem: string | null; isStandby: boolean }>(
+    `SELECT pg_is_in_recovery() AS "isStandby", CASE
        WHEN current_setting('server_version_num')::int < 140000 THEN 'it needs PostgreSQL 14 or later'
        WHEN current_setting('wal_level') <> 'logical'
          THEN 'logical replication is off; restart PostgreSQL after: ALTER SYSTEM SET wal_level = logical'
@@ -26,6 +26,9 @@ export async function requireReplication(session: Session): Promise<void> {
          THEN format('a right is missing; run: ALTER ROLE %I REPLICATION', rolname)
      END AS problem FROM pg_roles WHERE rolname = session_user`,
   );
+  // A standby lacks the primary's slots, so judging it would take a slot for lost.
+  if (isStandby)
+    throw new Error('PostgreSQL is a standby; promote it, or let "url" lead to the primary');
   if (problem !== null) throw new FatalError(problem);
 }
 
