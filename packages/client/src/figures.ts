@@ -1,5 +1,6 @@
 /** The counters behind `Relevo.metrics`. */
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { PartHealth } from './health/health.ts';
 
 /** Upper bounds of the histogram of acknowledgement times, ms. */
 const BOUNDS_MS = [
@@ -26,8 +27,10 @@ export interface ClientMetrics {
   readonly bytesFetched: number;
   /** Offsets that were no longer in the log when a consumer got to them, see `onGap`. */
   readonly offsetsSkipped: number;
-  /** The number of records that consumers have yet to process, for each partition where it is known. */
+  /** The number of records that consumers have not finished, for each partition where it is known. */
   readonly lag: readonly (TopicPartition & { readonly records: number })[];
+  /** Whether each reader moves, and if not, why. It is the same as `readers` of `Relevo.health`. */
+  readonly readers: readonly PartHealth[];
 }
 
 export interface AcknowledgementTimes {

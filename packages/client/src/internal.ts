@@ -9,10 +9,14 @@ export type { DeadLetter } from './consumer/dead-letters.ts';
 export { callError } from '@relevo/client-connection/errors';
 export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
+export { ErrorStacks } from './handlers/error-stacks.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
+export { withWait } from './health/activity.ts';
+export type { Wait } from './health/activity.ts';
 export type { Activity } from './health/health.ts';
-export { PendingCalls } from './health/pending-calls.ts';
-export { errorKind, reportActivity } from './health/reporting.ts';
+export { errorKind, withProblem } from './health/failures.ts';
+export { PendingCalls, SLOW_MS, placeText, slowCall, withWork } from './health/pending-calls.ts';
+export { reportActivity } from './health/reporting.ts';
 export { metricFamily } from './metric-family.ts';
 export type { Register } from './metric-family.ts';
 export {

@@ -3,7 +3,7 @@
  * registry accepts any object with `name` and `get`.
  *
  * A registry accepts each metric name only once, so all clients in a process share the metric
- * objects. Labels tell the clients apart, and values with equal labels are summed.
+ * objects. Labels tell the clients apart, and values with equal labels are merged.
  */
 import { checkMethods } from '@relevo/client-connection/options';
 
@@ -29,6 +29,8 @@ export interface Definition<Metrics> {
   readonly name: string;
   readonly type: 'counter' | 'gauge' | 'histogram';
   readonly help: string;
+  /** How values with equal labels are merged. Default: `sum`. */
+  readonly aggregator?: 'sum' | 'max';
   readonly read: (metrics: Metrics) => readonly Value[];
 }
 
@@ -64,7 +66,7 @@ export function metricFamily<Metrics>(
 
 /** What a registry of prom-client expects of a metric. */
 function metricOf<Metrics>(
-  { name, type, help, read }: Definition<Metrics>,
+  { name, type, help, read, aggregator = 'sum' }: Definition<Metrics>,
   sources: Map<Source<Metrics>, Labels>,
 ): object {
   const metric = {
@@ -72,7 +74,7 @@ function metricOf<Metrics>(
     name,
     help,
     type,
-    aggregator: 'sum',
+    aggregator,
     reset: () => undefined,
     get: (): Promise<object> => {
       const values = new Map<string, { value: number; labels: object; metricName?: string }>();
@@ -80,16 +82,17 @@ function metricOf<Metrics>(
         for (const { value, labels, suffix } of read(source.metrics())) {
           const all = { ...own, ...labels };
           const key = JSON.stringify([suffix, all]);
-          const sum = value + (values.get(key)?.value ?? 0);
+          const other = values.get(key)?.value ?? 0;
+          const merged = aggregator === 'max' ? Math.max(value, other) : value + other;
           const named = suffix !== undefined && { metricName: `${name}${suffix}` };
-          values.set(key, { value: sum, labels: all, ...named });
+          values.set(key, { value: merged, labels: all, ...named });
         }
       }
       return Promise.resolve({
         name: metric.name,
         help,
         type,
-        aggregator: 'sum',
+        aggregator,
         values: [...values.values()],
       });
     },

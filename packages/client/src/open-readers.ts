@@ -1,7 +1,9 @@
 /** Tracks the open consumers and workers of a client, to close them, report their health and warn of leaks. */
 import type { Logger } from '@relevo/base/ports';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { Activity } from './health/health.ts';
+import { stoppedBy } from './health/failures.ts';
+import type { Activity, HealthProblem } from './health/health.ts';
+import type { EndReport } from './health/reporting.ts';
 
 interface Reader {
   close(): Promise<void>;
@@ -23,8 +25,8 @@ const FAILURES_KEPT_MAX = 100;
 export class OpenReaders {
   readonly #logger: Logger;
   readonly #labels = new Map<Reader, ReaderLabel & { readonly activity: () => Activity }>();
-  /** The error of each failed group consumer or worker, by name, until a new one with that name opens. */
-  readonly #failures = new Map<string, string>();
+  /** The problem of each failed group consumer or worker, by name, until a new one with that name opens. */
+  readonly #failures = new Map<string, HealthProblem>();
   /** Readers of libraries, which open and close on their own. */
   readonly #reported = new Set<{ readonly name: string; readonly activity: () => Activity }>();
   #warnAt = MANY;
@@ -45,13 +47,8 @@ export class OpenReaders {
     }));
     for (const { name, activity } of this.#reported)
       all.push({ name, isMember: true, ...activity() });
-    for (const [name, message] of this.#failures)
-      all.push({
-        name,
-        isMember: true,
-        state: 'failed',
-        problems: [{ cause: 'stopped', message }],
-      });
+    for (const [name, problem] of this.#failures)
+      all.push({ name, isMember: true, state: 'failed', problems: [problem] });
     return all;
   }
 
@@ -70,10 +67,13 @@ export class OpenReaders {
   }
 
   /** Adds a library's reader to `activities`, until the returned function is called. */
-  report(name: string, activity: () => Activity): () => void {
+  report(name: string, activity: () => Activity): EndReport {
     const entry = { name, activity };
     this.#reported.add(entry);
-    return () => void this.#reported.delete(entry);
+    this.#failures.delete(name);
+    return (error) => {
+      if (this.#reported.delete(entry) && error !== undefined) this.#keepFailure(name, error);
+    };
   }
 
   /** Unregisters a closed consumer or worker. If it failed, `error` is kept for health checks. */
@@ -82,12 +82,16 @@ export class OpenReaders {
     this.#labels.delete(reader);
   }
 
-  #noteFailure(reader: Reader, { message }: RelevoError): void {
+  #noteFailure(reader: Reader, error: RelevoError): void {
     const name = this.#labels.get(reader)?.name;
-    if (name === undefined || this.#failures.size >= FAILURES_KEPT_MAX) return;
+    if (name === undefined) return;
     // Ignore the failure if the application has already opened a new reader with the same name.
     const [newest] = [...this.#labels].findLast(([, label]) => label.name === name) ?? [];
-    if (newest === reader) this.#failures.set(name, message);
+    if (newest === reader) this.#keepFailure(name, error);
+  }
+
+  #keepFailure(name: string, error: RelevoError): void {
+    if (this.#failures.size < FAILURES_KEPT_MAX) this.#failures.set(name, stoppedBy(error));
   }
 
   /** Closes all group consumers and queue workers. One whose for-await loop is busy may finish closing later. */

@@ -81,12 +81,35 @@ const DEFINITIONS: readonly Definition<ClientMetrics>[] = [
   {
     name: 'relevo_client_lag_records',
     type: 'gauge',
-    help: 'Records that wait for a consumer; missing while it is not known',
+    help: 'Records that a consumer has not finished; missing while it is not known',
     read: ({ lag }) =>
       lag.map(({ topic, partition, records }) => ({
         value: records,
         labels: { topic, partition },
       })),
+  },
+  {
+    name: 'relevo_client_oldest_unfinished_seconds',
+    type: 'gauge',
+    help: 'How long a reader has been at its oldest unfinished record or call; 0 if it has none',
+    aggregator: 'max',
+    read: ({ readers }) =>
+      readers.map(({ name, oldestUnfinishedMs = 0 }) => ({
+        value: oldestUnfinishedMs / 1000,
+        labels: { reader: name },
+      })),
+  },
+  {
+    name: 'relevo_client_stalled',
+    type: 'gauge',
+    help: '1 for a reader that does not move, with the main cause; missing for one that is well',
+    aggregator: 'max',
+    read: ({ readers }) =>
+      readers.flatMap(({ name, problems: [main] }) => {
+        if (main === undefined) return [];
+        const { cause, call = '', topic = '', partition = '' } = main;
+        return { value: 1, labels: { reader: name, cause, call, topic, partition } };
+      }),
   },
 ];
 

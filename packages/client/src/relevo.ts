@@ -27,7 +27,7 @@ import { GroupConsumer } from './group/group-consumer.ts';
 import type { GroupConsumerOptions } from './group/group-options.ts';
 import type { ClientMetrics } from './figures.ts';
 import { HealthCheck } from './health/health-check.ts';
-import type { Health, HealthOptions } from './health/health.ts';
+import type { Activity, Health, HealthOptions } from './health/health.ts';
 import type { MetricsRegistry } from './metric-family.ts';
 import { setActivityReport } from './health/reporting.ts';
 import { OpenReaders } from './open-readers.ts';
@@ -145,7 +145,7 @@ export class Relevo {
   readonly #tracing: Tracing | undefined;
   readonly #producers: Producers;
   readonly #readers: OpenReaders;
-  readonly #consumers = new Set<OpenConsumer>();
+  readonly #consumers = new Map<OpenConsumer, () => Activity>();
   readonly #figures = new Figures();
   /** Removes the client from registries of metrics. */
   readonly #unregister: (() => void)[] = [];
@@ -389,7 +389,8 @@ export class Relevo {
       recordsConsumed,
       bytesFetched,
       offsetsSkipped,
-      lag: [...this.#consumers].flatMap((consumer) => lagOf(consumer)),
+      lag: [...this.#consumers].flatMap(([consumer, activity]) => lagOf(consumer, activity())),
+      readers: this.#health.readers(),
     };
   }
 
@@ -446,7 +447,7 @@ export class Relevo {
         const label = describe();
         this.#checkOpen({ isForHandlers: !label.isMember });
         this.#readers.add(consumer, label, activity);
-        this.#consumers.add(consumer);
+        this.#consumers.set(consumer, activity);
       },
       onClosed: (consumer, error) => {
         this.#readers.delete(consumer, error);
@@ -487,10 +488,12 @@ function labelOf<Key, Value>(
   return { name: `a consumer of ${[...topics].join(', ')}`, isMember: false };
 }
 
-const lagOf = (consumer: OpenConsumer): ClientMetrics['lag'] =>
+const lagOf = (consumer: OpenConsumer, { inProgress = [] }: Activity): ClientMetrics['lag'] =>
   consumer.assignment().flatMap(({ topic, partition }) => {
-    const records = consumer.lag({ topic, partition });
-    return records === undefined ? [] : [{ topic, partition, records }];
+    const waiting = consumer.lag({ topic, partition });
+    if (waiting === undefined) return [];
+    const taken = inProgress.filter((each) => each.partition === partition && each.topic === topic);
+    return { topic, partition, records: taken.reduce((sum, each) => sum + each.records, waiting) };
   });
 
 function addressesIn({ bootstrap, brokers }: RelevoOptions): readonly string[] {

@@ -40,7 +40,7 @@ test('counts what producers and consumers do', async () => {
       batchesRepeated: 1,
       bufferedBytes: 0,
       recordsConsumed: 2,
-      lag: [{ topic: 'orders', partition: 0, records: 3 }],
+      lag: [{ topic: 'orders', partition: 0, records: 4 }],
     });
     const { acknowledgements, bytesAcknowledged, bytesFetched } = metrics;
     expect(bytesAcknowledged).toBeGreaterThan(60);
@@ -70,7 +70,7 @@ test.each([Registry.PROMETHEUS_CONTENT_TYPE, Registry.OPENMETRICS_CONTENT_TYPE])
         'relevo_client_records_acknowledged_total{client_id="relevo"} 5',
         'relevo_client_acknowledgement_seconds_bucket{client_id="relevo",le="+Inf"} 1',
         'relevo_client_acknowledgement_seconds_count{client_id="relevo"} 1',
-        'relevo_client_lag_records{client_id="relevo",topic="orders",partition="0"} 3',
+        'relevo_client_lag_records{client_id="relevo",topic="orders",partition="0"} 4',
       ]) {
         expect(text.split('\n')).toContain(line);
       }

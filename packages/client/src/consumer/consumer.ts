@@ -17,6 +17,7 @@ import {
 import { highWaterMarkOf } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { onAbort, poll } from '@relevo/client-connection/waiting';
+import type { HandlerState } from '../handlers/handler-state.ts';
 import type { Activity } from '../health/health.ts';
 import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
@@ -66,6 +67,8 @@ export type RecordStream<Item> = {
   [Symbol.asyncIterator](): NodeJS.AsyncIterator<Item>;
 } & Readable;
 
+type Taken = PartitionOffset | PartitionOffset[];
+
 const CLOSED_BEFORE =
   'the consumer is closed; leaving a for-await loop closes it, so create a new consumer for another loop';
 /** Time limit for looking up the topics, ms. */
@@ -91,6 +94,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   #closed = false;
   #started = false;
   #allPaused = false;
+  /** The record or batch that was returned last, until the application asks for more. */
+  #taken: Taken | undefined;
   /** Remembers `pause` (true) and `resume` (false) calls made before the consumer started, by partition name. */
   readonly #pausedAhead = new Map<string, boolean>();
 
@@ -101,6 +106,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#settings = consumerSettings(options);
     this.#partitions = new PartitionSet(options, this.#settings, deps, {
       onEmpty: () => this.#closeAtEnd(),
+      handlers: () => this.#handlers(),
       onFailed: () => this.#detach(),
       onNoStart: (_, error) => this.#close(error),
     });
@@ -109,12 +115,12 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
 
   /** Leaving the loop closes the consumer. A later loop then fails with CLOSED. */
   [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
-    return this.#iterate(() => this.#partitions.take((record) => record));
+    return this.#iterate(() => (this.#taken = this.#partitions.take((record) => record)));
   }
 
   /** Returns the records of one batch at a time. This is faster than record by record. */
   batches(): AsyncIterableIterator<ConsumedRecord<Key, Value>[]> {
-    return this.#iterate(() => this.#partitions.takeBatch((record) => record));
+    return this.#iterate(() => (this.#taken = this.#partitions.takeBatch((record) => record)));
   }
 
   /** A stream of record objects. Destroying it closes the consumer. */
@@ -230,6 +236,18 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
         return this;
       },
     };
+  }
+
+  #handlers(): HandlerState {
+    const records = [this.#taken ?? []].flat();
+    const [first] = records;
+    // The application may have emptied the batch, or reused its array.
+    if (first?.topic === undefined) return { running: 0, troubles: [] };
+    const { topic, partition, offset } = first;
+    const isPaused = this.#partitions.find(topic, partition)?.isPaused;
+    const taken = isPaused === true ? undefined : { topic, partition, offset };
+    const inProgress = [{ topic, partition, records: records.length }];
+    return { running: 0, troubles: [], taken, inProgress };
   }
 
   // ------------------------------------------------------------------------------------------- starting
@@ -366,7 +384,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     const { metadata, onOpened } = this.#deps;
     const { signal } = this.#options;
     onOpened(this, () =>
-      this.#started ? this.#partitions.activity() : { state: 'starting', problems: [] },
+      this.#started ? this.#partitions.activity.current() : { state: 'starting', problems: [] },
     );
     this.#isAttached = true;
     this.#ignoreFailure = metadata.onFailure((error) => this.#close(error));

@@ -3,6 +3,7 @@ import type { Buffer } from 'node:buffer';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { Call } from '../health/pending-calls.ts';
 import { Accumulator } from '../producer/accumulator.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';
@@ -34,6 +35,9 @@ const SETTINGS = {
   }),
   compressesOversized: () => true,
 };
+
+/** How health checks name a dead letter that the cluster has not acknowledged. */
+export const DEAD_LETTER: Call = { call: 'the write of a dead letter', cause: 'unavailable' };
 
 export class DeadLetters {
   readonly #deps: AccumulatorDeps;

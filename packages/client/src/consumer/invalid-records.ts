@@ -3,8 +3,9 @@ import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { Call } from '../health/pending-calls.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
-import { DeadLetters, lookForDeadLetterTopic } from './dead-letters.ts';
+import { DEAD_LETTER, DeadLetters, lookForDeadLetterTopic } from './dead-letters.ts';
 import type { DeadLetter } from './dead-letters.ts';
 
 /** A record that could not be deserialized, as it is in the log. */
@@ -34,6 +35,11 @@ export class InvalidRecords {
     this.#policy = policy;
     this.#letters = new DeadLetters(deps);
     if (typeof policy === 'object') lookForDeadLetterTopic(policy.deadLetterTopic, deps);
+  }
+
+  /** What a promise from `take` waits for. */
+  get call(): Call {
+    return typeof this.#policy === 'object' ? DEAD_LETTER : { call: 'onInvalidRecord' };
   }
 
   buryIn(deadLetterTopic: string, group: string): void {

@@ -18,7 +18,8 @@ import type { CloseDeadline } from '../close-deadline.ts';
 import type { Figures } from '../figures.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
 import { ReadingActivity } from '../health/activity.ts';
-import type { Activity } from '../health/health.ts';
+import { withProblem } from '../health/failures.ts';
+import type { Call } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
@@ -61,6 +62,8 @@ export interface PartitionSetEvents {
   /** Called when a read finds no record. It may still have advanced positions past markers and aborted batches. */
   readonly onEmpty?: () => void;
   readonly onData?: () => void;
+  /** What the application does with the records that it has taken, for health checks. */
+  readonly handlers?: () => HandlerState;
   /** Reading has stopped with this error. */
   onFailed(error: RelevoError): void;
   /** Called when the start offsets of these partitions cannot be looked up. */
@@ -74,7 +77,10 @@ export type MakeItem<Key, Value, Item> = (
   view: RecordView,
 ) => Item;
 
+const SCHEMA: Call = { call: 'the lookup of a schema', cause: 'unavailable' };
+
 export class PartitionSet<Key, Value> {
+  readonly activity: ReadingActivity;
   readonly #deps: PartitionSetDeps;
   readonly #options: ReadingOptions<Key, Value>;
   readonly #settings: ConsumerSettings;
@@ -84,7 +90,6 @@ export class PartitionSet<Key, Value> {
   readonly #invalid: InvalidRecords;
   readonly #fetcher: Fetcher;
   readonly #starts: StartOffsets;
-  readonly #activity: ReadingActivity;
   #readers: readonly PartitionReader[] = [];
   readonly #line = new Fifo<PartitionReader>();
   readonly #waiting = new WaitingReads();
@@ -108,7 +113,10 @@ export class PartitionSet<Key, Value> {
     this.#key = key;
     this.#value = value;
     this.#invalid = new InvalidRecords(settings.onInvalidRecord, deps);
-    this.#activity = new ReadingActivity(deps.ports.clock);
+    this.activity = new ReadingActivity(deps.ports, {
+      readers: () => this.#readers,
+      handlers: () => events.handlers?.(),
+    });
     this.#starts = new StartOffsets(deps, settings.isolation, {
       onFound: (reader, offset) => this.#onStart(reader, offset),
       onRefused: (reader, code, message) => this.#fetcher.stalled(reader, code, message),
@@ -162,10 +170,6 @@ export class PartitionSet<Key, Value> {
     if (this.#options.onInvalidRecord === undefined) this.#invalid.buryIn(deadLetterTopic, group);
   }
 
-  activity(handlers?: HandlerState): Activity {
-    return this.#activity.of(this.#readers, handlers);
-  }
-
   hasFailedAt(reader: PartitionReader): boolean {
     return this.#failure?.reader === reader;
   }
@@ -174,12 +178,14 @@ export class PartitionSet<Key, Value> {
   start(): void {
     this.#failure = undefined;
     this.#fetcher.start();
+    this.activity.start();
   }
 
   /** Ends all requests, and drops the fetched records. */
   stop(): void {
     this.#starts.stop();
     this.#fetcher.stop();
+    this.activity.stop();
     for (const reader of this.#readers) reader.rewind();
     this.#invalid.close();
   }
@@ -236,6 +242,7 @@ export class PartitionSet<Key, Value> {
 
   setPaused(readers: readonly PartitionReader[], isPaused: boolean): void {
     for (const reader of readers) reader.isPaused = isPaused;
+    this.activity.watch();
     if (!isPaused) this.release(readers);
   }
 
@@ -378,8 +385,10 @@ export class PartitionSet<Key, Value> {
       const decode = this.#deps.decoderOf?.(record as ConsumedRecord<DefaultData, DefaultData>);
       return decode === undefined ? record : Object.assign(record, decode());
     } catch (error) {
-      if (isSchemaPending(error)) this.#suspend(reader, error.loading, 'repeat');
-      else this.#onInvalid(reader, view, error);
+      if (isSchemaPending(error)) {
+        this.activity.track({ ...SCHEMA, topic, partition, offset: view.offset }, error.loading);
+        this.#suspend(reader, error.loading, 'repeat');
+      } else this.#onInvalid(reader, view, error);
       return undefined;
     }
   }
@@ -393,6 +402,7 @@ export class PartitionSet<Key, Value> {
       `${reader.name} at offset ${offset}: ${message}; seek to ${offset + 1} to skip it, or set onInvalidRecord`,
       { cause },
     );
+    withProblem(error, { call: 'deserialize', topic, partition, offset });
     const key = view.key as Buffer | null;
     const value = view.value as Buffer | null;
     const record = { topic, partition, offset, timestamp, key, value, headers, error };
@@ -403,8 +413,9 @@ export class PartitionSet<Key, Value> {
       this.#failAtRecord(reader, failure);
       return;
     }
-    if (burial === undefined) reader.advance();
-    else this.#suspend(reader, burial, 'skip');
+    if (burial === undefined) return reader.advance();
+    this.activity.track({ ...this.#invalid.call, topic, partition, offset }, burial);
+    this.#suspend(reader, burial, 'skip');
   }
 
   /** Pauses a partition until `work` resolves. Its current record is then skipped or read again, as `after` says. */
@@ -439,6 +450,7 @@ export class PartitionSet<Key, Value> {
   // ------------------------------------------------------------------------------------------- events
 
   #onData(reader: PartitionReader): void {
+    this.activity.watch();
     this.#queue(reader);
     this.serve();
     this.#events.onData?.();

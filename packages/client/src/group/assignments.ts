@@ -20,9 +20,8 @@ import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { mayBeEnd } from '../consumer/start-offsets.ts';
-import type { HandlerState } from '../handlers/handler-state.ts';
 import { missingTopics, waitProblems } from '../health/activity.ts';
-import type { Activity } from '../health/health.ts';
+import type { Activity, HealthProblem } from '../health/health.ts';
 import { Callbacks } from './callbacks.ts';
 import { Ownership } from './ownership.ts';
 import { EarlierRecords } from './earlier-records.ts';
@@ -61,7 +60,7 @@ export class Assignments<Key, Value> {
   readonly membership: Membership;
   readonly offsets: GroupOffsets;
   readonly slowRecords: SlowRecords;
-  readonly callbacks: Callbacks = new Callbacks();
+  readonly callbacks: Callbacks;
   /** Records whose handler the SDK has postponed. They must not trigger the warning about slow handlers. */
   readonly heldBack: Set<object> = new Set();
   readonly #listeners: Listeners;
@@ -78,6 +77,8 @@ export class Assignments<Key, Value> {
   #givingUp: Promise<void> = Promise.resolve();
   /** Start offsets that must be committed before their partitions are read. */
   readonly #starts: { readonly ownership: Ownership; readonly offset: number }[] = [];
+  /** The partitions that wait for their committed offsets, and since when, in monotonic ms. */
+  readonly #beginning = new Map<readonly Ownership[], number>();
   #keeping: Promise<void> | undefined;
   #commitTimer: TimerHandle | undefined;
   #isEnding = false;
@@ -104,6 +105,7 @@ export class Assignments<Key, Value> {
     const { rack } = settings.reading;
     const { topics, topicPattern } = settings;
     const subscription = { topics, topicPattern };
+    this.callbacks = new Callbacks(partitions.activity);
     this.slowRecords = new SlowRecords(group, deps.ports);
     this.membership = new Membership(
       { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },
@@ -162,16 +164,31 @@ export class Assignments<Key, Value> {
     });
   }
 
-  activity(handlers?: HandlerState): Activity {
+  activity(): Activity {
     const { metadata, ports } = this.#deps;
-    const { state, problems } = this.#partitions.activity(handlers);
+    const { state, problems, ...work } = this.#partitions.activity.current();
     return {
+      ...work,
       state: this.membership.lastEpoch === 0 ? 'starting' : state,
       problems: problems.concat(
         waitProblems('unavailable', this.membership.joining, ports.clock),
         missingTopics(this.#settings.topics, metadata.view),
+        this.#offsetProblems(),
       ),
     };
+  }
+
+  #offsetProblems(): HealthProblem[] {
+    const [cause, why] = this.offsets.isUnstable
+      ? (['transaction', 'an open transaction may still change the committed offset'] as const)
+      : (['unavailable', 'the cluster has not told the committed offset'] as const);
+    return [...this.#beginning].flatMap(([ownerships, sinceMs]) => {
+      const first = ownerships.find(({ isOpen }) => isOpen);
+      if (first === undefined) return [];
+      const { topic, partition, name } = first;
+      const forMs = this.#deps.ports.clock.monotonicMs() - sinceMs;
+      return { cause, message: `${name}: ${why}`, forMs, topic, partition };
+    });
   }
 
   /** All partitions of this consumer, including those that are being revoked. */
@@ -322,11 +339,14 @@ export class Assignments<Key, Value> {
     ownerships: readonly Ownership[],
     committed: Promise<readonly CommittedOffset[]>,
   ): void {
-    this.#begin(ownerships, committed).catch((error: unknown) => {
-      if (ownerships.some(({ isOpen }) => isOpen)) {
-        this.#events.onFailed(callError('starting to read new partitions', error));
-      }
-    });
+    this.#beginning.set(ownerships, this.#deps.ports.clock.monotonicMs());
+    this.#begin(ownerships, committed)
+      .catch((error: unknown) => {
+        if (ownerships.some(({ isOpen }) => isOpen)) {
+          this.#events.onFailed(callError('starting to read new partitions', error));
+        }
+      })
+      .finally(() => this.#beginning.delete(ownerships));
   }
 
   /**

@@ -1,11 +1,17 @@
 /** Calls `onAssigned`, `onRevoked` and `onLost` of the application, one after the other. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { callbackError } from '@relevo/client-connection/errors';
+import type { ReadingActivity } from '../health/activity.ts';
 
 export class Callbacks {
   readonly #context = new AsyncLocalStorage<number>();
   #calls = 0;
   #last: Promise<unknown> = Promise.resolve();
+  readonly #activity: ReadingActivity;
+
+  constructor(activity: ReadingActivity) {
+    this.#activity = activity;
+  }
 
   /** Whether the caller is running inside `onAssigned`, `onRevoked` or `onLost`, rather than concurrently with it. */
   get isInside(): boolean {
@@ -20,7 +26,9 @@ export class Callbacks {
     const told = this.#last.then(async () => {
       if (listener === undefined) return;
       try {
-        await this.#context.run(++this.#calls, listener, change);
+        const result = Promise.resolve(this.#context.run(++this.#calls, listener, change));
+        this.#activity.track({ call: name }, result);
+        await result;
       } catch (error) {
         throw callbackError(name, error);
       } finally {

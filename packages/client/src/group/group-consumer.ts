@@ -29,6 +29,7 @@ import type { GroupOffset } from './offsets.ts';
 import { runSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
 import { Runner } from './runner.ts';
+import type { BusyRecords } from './slow-records.ts';
 
 /** A consumer's member id and member epoch in its group. */
 export interface GroupMemberIdentity {
@@ -82,6 +83,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
       untilHandled: (reader) =>
         this.#runner && this.#assignments.ownershipOf(reader).progress.untilFinished(),
+      handlers: () => this.#handlers(),
       onFailed: (error) => this.#fail(error),
       onNoStart: (readers, error) => this.#onNoStart(readers, error),
     });
@@ -97,11 +99,11 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
           this.#runner?.review(slow);
           this.#warnIfUnread();
         },
-        busy: () => [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []),
+        busy: () => this.#busy(),
         onFailed: (error) => this.#fail(error),
       },
     );
-    deps.onOpened(this, () => this.#assignments.activity(this.#handlers()));
+    deps.onOpened(this, () => this.#assignments.activity());
     const abort = (): void =>
       this.#fail(abortedError('the consumer', { cause: this.#signal?.reason }));
     this.#stopFollowing = onAbort(this.#signal, abort);
@@ -165,10 +167,12 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     }
     this.#running = deferred();
     this.#assignments.slowRecords.hasTimeout ||= settings.timeoutMs !== undefined;
+    this.#assignments.slowRecords.call = 'handler';
     if (settings.by === 'partition') this.#assignments.forbidDraining();
     this.#runner = new Runner(settings, this.#deps, {
       group: this.group,
       closed: this.closed,
+      slowRecords: this.#assignments.slowRecords,
       partitions: this.#partitions,
       ownershipOf: (reader) => this.#assignments.ownershipOf(reader),
       mayRead: () => this.#assignments.membership.mayRead(),
@@ -239,7 +243,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   }
 
   /**
-   * The number of records up to the high watermark that the application has yet to process.
+   * The number of records up to the high watermark that wait for a handler or loop, so 0 in the last one.
    * Undefined if it is not known, or the consumer does not own the partition.
    */
   lag(partition: TopicPartition): number | undefined {
@@ -393,10 +397,22 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return [...this.#lastReturned].some(({ isBusy }) => isBusy);
   }
 
+  #busy(): BusyRecords[] {
+    return [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []);
+  }
+
   #handlers(): HandlerState {
-    const busy = this.#assignments.busy();
-    const hanging = this.#assignments.slowRecords.troubles(busy);
-    return { running: busy.length, troubles: hanging.concat(this.#runner?.troubles() ?? []) };
+    const troubles = this.#runner?.troubles() ?? [];
+    const state = this.#assignments.slowRecords.stateOf(this.#assignments.busy(), troubles);
+    const inProgress = this.#busy().flatMap(({ ownership, offset, lastOffset, count }) => {
+      const { topic, partition, isLost } = ownership;
+      return isLost ? [] : { topic, partition, records: count ?? lastOffset - offset + 1 };
+    });
+    const oldestMs = troubles.reduce<number | undefined>(
+      (most, { forMs }) => Math.max(most ?? 0, forMs),
+      state.oldestMs,
+    );
+    return { ...state, oldestMs, inProgress };
   }
 
   #joined(): Promise<void> {

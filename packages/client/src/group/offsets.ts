@@ -35,6 +35,8 @@ export const OFFSETS_PER_REQUEST_MAX = 200;
 const FINAL: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'STALE_MEMBER_EPOCH']);
 
 export class GroupOffsets {
+  /** Whether the last fetch of offsets was refused because of an open transaction. */
+  isUnstable = false;
   readonly #group: string;
   readonly #ports: ClientPorts;
   readonly #membership: Membership;
@@ -84,7 +86,14 @@ export class GroupOffsets {
     return this.#retrying(what, round, async () => {
       const { memberId, epoch: memberEpoch, link } = this.#membership;
       const request = { group: this.#group, memberId, memberEpoch, topics, requireStable: true };
-      return (await link.call(GroupsService.fetchOffsets, request)).offsets;
+      try {
+        const { offsets } = await link.call(GroupsService.fetchOffsets, request);
+        this.isUnstable = false;
+        return offsets;
+      } catch (error) {
+        this.isUnstable = callError(what, error).code === 'UNSTABLE_OFFSET_COMMIT';
+        throw error;
+      }
     });
   }
 

@@ -75,7 +75,8 @@ export class ReadAhead {
   troubles(): HandlerTrouble[] {
     return this.#deps.ownerships().flatMap(({ topic, partition, reader, progress: { first } }) => {
       const sinceMs = first && this.#holdingMs.get(first);
-      if (first === undefined || sinceMs === undefined || !reader.isHeld) return [];
+      if (first === undefined || sinceMs === undefined) return [];
+      if (!reader.isHeld || reader.isPaused) return [];
       const forMs = Math.round(this.#deps.clock.monotonicMs() - sinceMs);
       return { kind: 'holding', topic, partition, offset: first.offset, forMs };
     });

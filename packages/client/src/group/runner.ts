@@ -13,23 +13,26 @@ import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
-import { DeadLetters, lookForDeadLetterTopic } from '../consumer/dead-letters.ts';
+import { DEAD_LETTER, DeadLetters, lookForDeadLetterTopic } from '../consumer/dead-letters.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
+import { ErrorStacks } from '../handlers/error-stacks.ts';
 import type { HandlerTrouble } from '../handlers/handler-state.ts';
 import { withTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
+import { errorKind, withProblem } from '../health/failures.ts';
 import type { Ownership } from './ownership.ts';
 import { Lanes } from './lanes.ts';
 import type { Work } from './lanes.ts';
 import type { OpenRecords } from './progress.ts';
 import { ReadAhead, memoryOf } from './read-ahead.ts';
 import type { RunSettings } from './run-options.ts';
-import type { BusyRecords } from './slow-records.ts';
+import type { BusyRecords, SlowRecords } from './slow-records.ts';
 
 export interface RunnerHost<Key, Value> {
   readonly group: string;
   readonly closed: Promise<void>;
+  readonly slowRecords: SlowRecords;
   readonly partitions: PartitionSet<Key, Value>;
   ownershipOf(reader: PartitionReader): Ownership;
   /** Whether handlers may start. When this turns true again, the consumer must call `Runner.pump`. */
@@ -58,13 +61,13 @@ interface Job<Key, Value> {
 
 interface Failure<Key, Value> {
   readonly task: Task<Key, Value>;
-  /** When the record's handler first failed, in monotonic ms. */
+  /** When the record's first attempt began, in monotonic ms. */
   readonly sinceMs: number;
   readonly failures: number;
   readonly error: string;
 }
 
-/** A warning is logged when a record has failed this many times and will be retried again. */
+/** A retry is logged as a warning after this many failures of a record, and for a new kind of error. */
 const FAILURES_BEFORE_WARNING = 5;
 
 export class Runner<Key, Value> {
@@ -73,6 +76,7 @@ export class Runner<Key, Value> {
   readonly #deps: PartitionSetDeps;
   readonly #host: RunnerHost<Key, Value>;
   readonly #letters: DeadLetters;
+  readonly #stacks = new ErrorStacks();
   readonly #lanes = new Lanes<Task<Key, Value>>();
   /** Handler calls that are ready to run, because their retry backoff has ended or their partition was resumed. */
   readonly #again = new Fifo<Job<Key, Value>>();
@@ -136,7 +140,7 @@ export class Runner<Key, Value> {
   troubles(): HandlerTrouble[] {
     const troubles = this.#ahead.troubles();
     for (const { task, sinceMs, ...failure } of this.#failing.values()) {
-      if (!isWanted(task)) continue;
+      if (!isWanted(task) || task.ownership.reader.isPaused) continue;
       const { topic, partition, offset } = task.record;
       const forMs = Math.round(this.#deps.ports.clock.monotonicMs() - sinceMs);
       troubles.push({ kind: 'failing', topic, partition, offset, forMs, ...failure });
@@ -160,7 +164,8 @@ export class Runner<Key, Value> {
       const [first, last] = [tasks[0], tasks.at(-1)];
       if (first === undefined || last === undefined) return [];
       const { ownership, record } = first;
-      return { id: record, ownership, offset: record.offset, lastOffset: last.record.offset };
+      const [offset, lastOffset] = [record.offset, last.record.offset];
+      return { id: record, ownership, offset, lastOffset, count: tasks.length };
     });
   }
 
@@ -347,11 +352,18 @@ export class Runner<Key, Value> {
     }
     const facts = { partition: ownership.name, offset: record.offset, attempt: job.attempts };
     const why = messageOf(error);
+    const stack = this.#stacks.firstOf(error);
     if (mayRetry) {
-      const level = job.attempts === FAILURES_BEFORE_WARNING ? 'warn' : 'debug';
-      ports.logger[level]('a handler failed, trying again', { ...facts, why });
-      const sinceMs = this.#failing.get(job)?.sinceMs ?? ports.clock.monotonicMs();
-      this.#failing.set(job, { task: first, sinceMs, failures: job.attempts, error: why });
+      const level = stack || job.attempts === FAILURES_BEFORE_WARNING ? 'warn' : 'debug';
+      ports.logger[level]('a handler failed, trying again', { ...facts, why, ...stack });
+      const tookMs = this.#host.slowRecords.attemptEnded(record);
+      const sinceMs = this.#failing.get(job)?.sinceMs ?? ports.clock.monotonicMs() - tookMs;
+      this.#failing.set(job, {
+        task: first,
+        sinceMs,
+        failures: job.attempts,
+        error: errorKind(error),
+      });
       const waitMs = backoffMs(backoff, job.attempts - 1, ports.random);
       const timer = ports.timers.after(waitMs, () => {
         this.#timers.delete(timer);
@@ -363,12 +375,26 @@ export class Runner<Key, Value> {
       this.#release(ownership);
       return false;
     }
-    if (deadLetterTopic === undefined) throw handlerFailed(facts, error);
-    ports.logger.warn('records go to the dead-letter topic', { ...facts, deadLetterTopic, why });
+    const { topic, partition, offset } = record;
+    if (deadLetterTopic === undefined) {
+      if (stack) ports.logger.warn('a handler failed for good', { ...facts, why, ...stack });
+      throw withProblem(handlerFailed(facts, error), { call: 'handler', topic, partition, offset });
+    }
+    ports.logger.warn('records go to the dead-letter topic', {
+      ...facts,
+      deadLetterTopic,
+      why,
+      ...stack,
+    });
     const handling = { group: this.#host.group, attempts: job.attempts };
     for (const { record: each, key, value, headers } of tasks) {
       const letter = { ...each, key, value, headers, error: why, handling };
-      await this.#letters.write(letter, deadLetterTopic);
+      const written = this.#letters.write(letter, deadLetterTopic);
+      this.#host.partitions.activity.track(
+        { ...DEAD_LETTER, topic, partition, offset: each.offset },
+        written,
+      );
+      await written;
     }
     return true;
   }

@@ -4,7 +4,7 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { HandlerTrouble } from '../handlers/handler-state.ts';
+import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
 import { SLOW_MS } from '../health/pending-calls.ts';
 import type { Ownership } from './ownership.ts';
 
@@ -15,11 +15,15 @@ export interface BusyRecords<Partition = Ownership> {
   readonly ownership: Partition;
   readonly offset: number;
   readonly lastOffset: number;
+  /** The number of records, if they are not all from `offset` to `lastOffset`. */
+  readonly count?: number;
 }
 
 export class SlowRecords {
   /** Whether handlers have a `timeoutMs`. If so, none is reported as hanging. */
   hasTimeout = false;
+  /** What processes the records: a for-await loop, or a handler of `run`. */
+  call: 'handler' | 'loop' = 'loop';
   readonly #group: string;
   readonly #ports: Pick<Ports, 'clock' | 'logger'>;
   /** When a periodic check first found each record or batch being processed, in monotonic ms. */
@@ -49,12 +53,24 @@ export class SlowRecords {
     return new Set(slow.map(({ id }) => id));
   }
 
-  troubles(busy: readonly BusyRecords<TopicPartition>[]): HandlerTrouble[] {
-    if (this.hasTimeout) return [];
-    return busy.flatMap(({ id, ownership: { topic, partition }, offset }) => {
+  /** Returns the state of the `busy` records, with the application's `other` troubles. */
+  stateOf(busy: readonly BusyRecords<TopicPartition>[], other: HandlerTrouble[]): HandlerState {
+    const { call } = this;
+    let oldestMs: number | undefined;
+    const hanging = busy.flatMap(({ id, ownership: { topic, partition }, offset }) => {
       const forMs = this.#busyMs(id);
-      return forMs < SLOW_MS ? [] : { kind: 'hanging', topic, partition, offset, forMs };
+      oldestMs = Math.max(oldestMs ?? 0, forMs);
+      if (this.hasTimeout || forMs < SLOW_MS) return [];
+      return { kind: 'hanging', call, topic, partition, offset, forMs } as const;
     });
+    return { running: busy.length, troubles: [...hanging, ...other], oldestMs };
+  }
+
+  /** Notes that an attempt has failed, so that the next one is timed by itself. Returns how long it took. */
+  attemptEnded(id: object): number {
+    const busyMs = this.#busyMs(id);
+    this.#sinceMs.delete(id);
+    return busyMs;
   }
 
   #busyMs(id: object): number {

@@ -1,10 +1,14 @@
-/** Works out a consumer's state for health checks. It runs only on request, so it does not slow down consuming. */
-import { partitionName } from '@relevo/base/ids';
-import type { Clock } from '@relevo/base/ports';
+/**
+ * Works out a consumer's state for health checks. Nothing is timed per record. Instead, the state is
+ * sampled once a second while there is work, and an age counts from the first sample that saw it.
+ */
+import type { Clock, Ports, TimerHandle } from '@relevo/base/ports';
 import type { ClusterView } from '@relevo/client-connection/cluster-view';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
 import type { Activity, HealthProblem } from './health.ts';
+import { PendingCalls, SLOW_MS, placeText, withWork } from './pending-calls.ts';
+import type { Call } from './pending-calls.ts';
 
 /** Since when an operation has been stalled, in monotonic ms, and why. */
 export interface Wait {
@@ -12,42 +16,90 @@ export interface Wait {
   readonly why: string;
 }
 
+interface Reading {
+  readers(): readonly PartitionReader[];
+  handlers(): HandlerState | undefined;
+}
+
 const NO_HANDLERS: HandlerState = { running: 0, troubles: [] };
-const UNREAD_MS = 30_000;
+const SAMPLE_MS = 1_000;
 
 export class ReadingActivity {
-  readonly #clock: Clock;
+  readonly #ports: Pick<Ports, 'clock' | 'timers' | 'logger'>;
+  readonly #reading: Reading;
+  readonly #calls: PendingCalls;
   /** The sum of all read positions, and when it last changed. It shows if the application has stopped reading. */
   #standstill: { readonly sum: number; readonly sinceMs: number } | undefined;
+  #timer: TimerHandle | undefined;
+  #isStopped = true;
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+  constructor(ports: Pick<Ports, 'clock' | 'timers' | 'logger'>, reading: Reading) {
+    this.#ports = ports;
+    this.#reading = reading;
+    this.#calls = new PendingCalls(ports.clock);
   }
 
-  of(
-    readers: readonly PartitionReader[],
-    { running, troubles }: HandlerState = NO_HANDLERS,
-  ): Activity {
+  start(): void {
+    this.#isStopped = false;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  /** Samples until no work is left. Call it when there may be new work. */
+  watch(): void {
+    if (this.#isStopped) return;
+    this.#timer ??= this.#ports.timers.after(SAMPLE_MS, () => this.#sample());
+  }
+
+  /** Counts a call as unfinished work until `result` settles. It is for rare calls, not for each record. */
+  track(at: Call, result: unknown): void {
+    this.watch();
+    this.#calls.track(at, result).catch(() => undefined);
+  }
+
+  current(): Activity {
+    const readers = this.#reading.readers();
+    const handlers = this.#reading.handlers() ?? NO_HANDLERS;
+    const { running, troubles, oldestMs, inProgress = [] } = handlers;
     const active = readers.filter(({ isPaused }) => !isPaused);
-    const hasRecords = active.some(
+    const next = active.find(
       ({ hasData, position = 0, endOffset, until }) =>
         hasData && position < Math.min(endOffset, until),
     );
     const problems = [
       ...active.flatMap((reader) => this.#problemsOf(reader)),
       ...troubles.map(handlerProblem),
-      ...this.#unread(active, hasRecords && running + troubles.length === 0),
     ];
-    if (hasRecords || running > 0) return { state: 'working', problems };
-    return { state: active.length === 0 && readers.length > 0 ? 'paused' : 'idle', problems };
+    const isPaused = active.length === 0 && readers.length > 0;
+    const state = next !== undefined || running > 0 ? 'working' : isPaused ? 'paused' : 'idle';
+    const activity = this.#calls.addTo(withWork({ state, problems, inProgress }, oldestMs));
+    const isBusy = running + troubles.length > 0 || !this.#calls.isEmpty;
+    const waiting = next && {
+      topic: next.topic,
+      partition: next.partition,
+      offset: next.position ?? 0,
+    };
+    return this.#withUnread(activity, active, isBusy ? undefined : (handlers.taken ?? waiting));
+  }
+
+  #sample(): void {
+    this.#timer = undefined;
+    for (const at of this.#calls.takeSlow())
+      this.#ports.logger.warn('a call takes long, and reading waits for it', { ...at });
+    if (this.current().oldestUnfinishedMs !== undefined) this.watch();
   }
 
   #problemsOf(reader: PartitionReader): HealthProblem[] {
     const { topic, partition, name, stall, block } = reader;
+    const { clock } = this.#ports;
     const problems =
       stall === undefined
-        ? waitProblems('transaction', block && { ...block, why: reader.whyBlocked }, this.#clock)
-        : waitProblems('unavailable', stall, this.#clock);
+        ? waitProblems('transaction', block && { ...block, why: reader.whyBlocked }, clock)
+        : waitProblems('unavailable', stall, clock);
     return problems.map((each) => ({
       ...each,
       message: `${name}: ${each.message}`,
@@ -56,14 +108,23 @@ export class ReadingActivity {
     }));
   }
 
-  #unread(readers: readonly PartitionReader[], isWaiting: boolean): HealthProblem[] {
-    const nowMs = this.#clock.monotonicMs();
+  /** Adds the time for which the application has taken no record. `at` is where it stands, if it has work. */
+  #withUnread(
+    activity: Activity,
+    readers: readonly PartitionReader[],
+    at: HandlerState['taken'],
+  ): Activity {
+    if (at === undefined) {
+      this.#standstill = undefined;
+      return activity;
+    }
+    const nowMs = this.#ports.clock.monotonicMs();
     const sum = readers.reduce((total, { position = 0 }) => total + position, 0);
-    if (!isWaiting) this.#standstill = undefined;
-    else if (this.#standstill?.sum !== sum) this.#standstill = { sum, sinceMs: nowMs };
-    const forMs = nowMs - (this.#standstill?.sinceMs ?? nowMs);
-    const message = 'records are fetched, but the application does not take them';
-    return forMs < UNREAD_MS ? [] : [{ cause: 'unread', message, forMs }];
+    if (this.#standstill?.sum !== sum) this.#standstill = { sum, sinceMs: nowMs };
+    const forMs = nowMs - this.#standstill.sinceMs;
+    const message = `${placeText(at)}the application does not ask for the next record`;
+    const problem = { cause: 'unread', message, forMs, ...at } as const;
+    return withWork(activity, forMs, forMs < SLOW_MS ? [] : [problem]);
   }
 }
 
@@ -76,6 +137,12 @@ export const waitProblems = (
     ? []
     : [{ cause, message: wait.why, forMs: clock.monotonicMs() - wait.sinceMs }];
 
+/** Adds work that waits for the cluster, such as a commit, to an activity. */
+export function withWait(activity: Activity, wait: Wait | undefined, clock: Clock): Activity {
+  const problems = waitProblems('unavailable', wait, clock);
+  return withWork(activity, problems[0]?.forMs, problems);
+}
+
 export const missingTopics = (topics: readonly string[], view: ClusterView): HealthProblem[] =>
   topics
     .filter((topic) => view.topic(topic) === undefined)
@@ -85,12 +152,12 @@ export const missingTopics = (topics: readonly string[], view: ClusterView): Hea
       topic,
     }));
 
-export function handlerProblem({ kind, failures, error, ...at }: HandlerTrouble): HealthProblem {
+export function handlerProblem(trouble: HandlerTrouble): HealthProblem {
+  const { kind, call = 'handler', failures, error, ...at } = trouble;
   const what = {
-    hanging: 'the handler or loop has not finished it',
-    failing: `${failures} attempts in a row have failed: ${error}`,
+    hanging: `the ${call} has not finished it`,
+    failing: `${failures} attempts in a row have failed, the last with ${error}`,
     holding: 'other keys cannot get further ahead of it, see aheadBytes',
   }[kind];
-  const message = `${partitionName(at.topic, at.partition)} at offset ${at.offset}: ${what}`;
-  return { cause: kind, message, ...at };
+  return { cause: kind, message: placeText(at) + what, call, ...at };
 }

@@ -72,6 +72,10 @@ export class HealthCheck {
     return { isLive, isReady: reasons.length === 0, reasons, readers, writers };
   }
 
+  readers(): PartHealth[] {
+    return this.#deps.readers.activities().map((each) => partOf(each.name, each));
+  }
+
   #writers(): PartHealth[] {
     const byTopic = new Map<string, HealthProblem[]>();
     for (const wait of [...this.#deps.producers.awake].flatMap((each) => each.waits())) {

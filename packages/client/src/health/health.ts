@@ -1,5 +1,6 @@
 /** What `Relevo.health` reports. */
 import type { StallCause } from '@relevo/base/stall-causes';
+import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 
 export interface HealthOptions {
   /** A handler without `timeoutMs` that hangs for this long makes `isLive` false. From 30,000 to Infinity. Default: 600,000. */
@@ -9,7 +10,7 @@ export interface HealthOptions {
 export interface Health {
   /** False if restarting the process would help. A cluster outage or a failing record leaves it true. */
   readonly isLive: boolean;
-  /** Whether the client is live, connected and not closing, has joined its groups, and has no `unavailable` problem. */
+  /** Whether the client is live, connected and not closing, has joined its groups, and is not `unavailable`, `refused` or `superseded`. */
   readonly isReady: boolean;
   /** Why the client is not live or not ready, for people. */
   readonly reasons: readonly string[];
@@ -24,7 +25,7 @@ export interface PartHealth {
   readonly name: string;
   /** `stalled` means that at least some work makes no progress, and `problems` says why. */
   readonly state: 'starting' | 'idle' | 'working' | 'paused' | 'stalled' | 'failed';
-  /** How long the oldest unfinished work has been waiting in this process. Missing if there is none. */
+  /** How long the reader has been at its oldest unfinished record or call, to about 2 s. Missing if there is none. */
   readonly oldestUnfinishedMs?: number;
   /** The main problem comes first. */
   readonly problems: readonly HealthProblem[];
@@ -36,7 +37,7 @@ export interface HealthProblem {
   readonly message: string;
   /** How long the problem has lasted, if that is known. */
   readonly forMs?: number;
-  /** The call that holds things up, for example `handler` or `onAssign`. */
+  /** The call that holds things up, for example `handler` or `onAssigned`. */
   readonly call?: string;
   readonly topic?: string;
   readonly partition?: number;
@@ -44,4 +45,9 @@ export interface HealthProblem {
 }
 
 /** The raw health of a consumer, worker or producer, before short-lived problems are filtered out. */
-export type Activity = Omit<PartHealth, 'name'>;
+export interface Activity extends Omit<PartHealth, 'name'> {
+  /** The records that the reader has taken but not finished, and that its `lag()` leaves out. */
+  readonly inProgress?: readonly RecordCount[];
+}
+
+export type RecordCount = TopicPartition & { readonly records: number };

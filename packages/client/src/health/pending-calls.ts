@@ -1,19 +1,23 @@
-/** Tracks calls of the application's code that have not returned, so that a stall can name the call. */
+/** Tracks calls that have not returned, so that a stall can name the call. */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { Activity, HealthProblem } from './health.ts';
 
-/** What was called, such as `onAssign`, and for which record if there is one. */
-export type Call = Pick<HealthProblem, 'topic' | 'partition' | 'offset'> & {
+type Place = Pick<HealthProblem, 'topic' | 'partition' | 'offset'>;
+
+/** What was called, such as `onAssigned`, and for which record if there is one. */
+export interface Call extends Place {
   readonly call: string;
-};
+  /** What to report if the call is slow. Default: `hanging`, which blames the application's code. */
+  readonly cause?: HealthProblem['cause'];
+}
 
 /** A call that takes this long is reported as hanging. It is half the default of `group.stall.ms`. */
 export const SLOW_MS = 30_000;
 
 export class PendingCalls {
   readonly #clock: Clock;
-  readonly #pending = new Set<{ readonly at: Call; readonly sinceMs: number }>();
+  readonly #pending = new Set<{ readonly at: Call; readonly sinceMs: number; isTaken: boolean }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -21,7 +25,7 @@ export class PendingCalls {
 
   /** Counts the call as pending until `result` settles. */
   async track<Result>(at: Call, result: Result): Promise<Awaited<Result>> {
-    const entry = { at, sinceMs: this.#clock.monotonicMs() };
+    const entry = { at, sinceMs: this.#clock.monotonicMs(), isTaken: false };
     this.#pending.add(entry);
     try {
       return await result;
@@ -30,26 +34,52 @@ export class PendingCalls {
     }
   }
 
+  get isEmpty(): boolean {
+    return this.#pending.size === 0;
+  }
+
+  /** Returns each slow call once, for a warning. */
+  takeSlow(): Call[] {
+    const limitMs = this.#clock.monotonicMs() - SLOW_MS;
+    const slow = [...this.#pending].filter(
+      ({ sinceMs, isTaken }) => !isTaken && sinceMs <= limitMs,
+    );
+    for (const entry of slow) entry.isTaken = true;
+    return slow.map(({ at }) => at);
+  }
+
   /** Returns `activity` with the pending calls counted as unfinished work, and the slow ones as problems. */
   addTo(activity: Activity): Activity {
     const nowMs = this.#clock.monotonicMs();
     const calls = [...this.#pending].map(({ at, sinceMs }) => ({ at, forMs: nowMs - sinceMs }));
-    const [oldest] = calls;
-    if (oldest === undefined) return activity;
-    const slow = calls.filter(({ forMs }) => forMs >= SLOW_MS);
-    return {
-      state: activity.state === 'idle' ? 'working' : activity.state,
-      oldestUnfinishedMs: Math.max(oldest.forMs, activity.oldestUnfinishedMs ?? 0),
-      problems: [...slow.map(({ at, forMs }) => hanging(at, forMs)), ...activity.problems],
-    };
+    const problems = calls.flatMap(({ at, forMs }) => (forMs < SLOW_MS ? [] : slowCall(at, forMs)));
+    return withWork(activity, calls[0]?.forMs, problems);
   }
 }
 
-function hanging(at: Call, forMs: number): HealthProblem {
-  const { call, topic, partition, offset } = at;
-  const where =
-    topic === undefined || partition === undefined
-      ? ''
-      : `${partitionName(topic, partition)}${offset === undefined ? '' : ` at offset ${offset}`}: `;
-  return { cause: 'hanging', message: `${where}${call} has not returned`, forMs, ...at };
+/** Adds unfinished work of this age, if there is any, and its problems to an activity. */
+export function withWork(
+  activity: Activity,
+  ageMs: number | undefined,
+  problems: readonly HealthProblem[] = [],
+): Activity {
+  const all = { ...activity, problems: activity.problems.concat(problems) };
+  if (ageMs === undefined) return all;
+  const { state, oldestUnfinishedMs = 0 } = activity;
+  return {
+    ...all,
+    state: state === 'idle' ? 'working' : state,
+    oldestUnfinishedMs: Math.max(ageMs, oldestUnfinishedMs),
+  };
+}
+
+export function slowCall(at: Call, forMs: number): HealthProblem {
+  const message = `${placeText(at)}${at.call} has not returned`;
+  return { cause: 'hanging', message, forMs, ...at };
+}
+
+/** The start of a problem's message, such as `orders-0 at offset 7: `. It is empty if the partition is unknown. */
+export function placeText({ topic, partition, offset }: Place): string {
+  if (topic === undefined || partition === undefined) return '';
+  return `${partitionName(topic, partition)}${offset === undefined ? '' : ` at offset ${offset}`}: `;
 }

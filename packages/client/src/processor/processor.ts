@@ -25,7 +25,7 @@ import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withTimeout } from '../handlers/timeout.ts';
-import { waitProblems } from '../health/activity.ts';
+import { withWait } from '../health/activity.ts';
 import type { Wait } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
 import { roughSize } from '../producer/prepared-record.ts';
@@ -384,9 +384,8 @@ export class Processor<Handler = never> {
     await sleepUnlessAborted(timers, backoffMs(DEFAULT_RETRY, this.#failedInARow++, random));
   }
 
-  #withCommits({ state, problems }: Activity): Activity {
-    const late = waitProblems('unavailable', this.#committing, this.#deps.ports.clock);
-    return { state, problems: problems.concat(late) };
+  #withCommits(activity: Activity): Activity {
+    return withWait(activity, this.#committing, this.#deps.ports.clock);
   }
 
   #fail(error: RelevoError): void {

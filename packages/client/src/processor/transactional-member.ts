@@ -18,6 +18,8 @@ import { groupSettings } from '../group/group-options.ts';
 import { offsetsOfGroup } from '../group/group-start.ts';
 import { commitRequests } from '../group/offset-snapshot.ts';
 import type { GroupOffset } from '../group/offsets.ts';
+import type { Activity } from '../health/health.ts';
+import { withWork } from '../health/pending-calls.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import { registryOf } from '../schemas/registry.ts';
@@ -42,6 +44,8 @@ export interface TransactionalMemberOptions {
   readonly onOutOfRange?: 'error' | 'earliest';
   /** Called when `onOutOfRange: 'earliest'` skips deleted offsets, before any later record is returned. */
   readonly onGap?: (gap: Gap) => void;
+  /** The library's own work, for health checks. While it is `working` or has problems, no record counts as unread. */
+  readonly activity?: () => Activity;
   readonly onAssigned: () => void;
   /** Called when partitions are revoked. Their positions can be committed until it resolves; then others get them. */
   readonly onRevoked: () => Promise<void>;
@@ -79,7 +83,7 @@ export class TransactionalMember {
   /** Created through `memberFactoryOf`. */
   constructor(options: TransactionalMemberOptions, deps: MemberDeps) {
     const { group, topics, onData } = options;
-    deps.onOpened(this, () => this.#assignments.activity());
+    deps.onOpened(this, () => this.#activity());
     this.id = `${options.name}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
     this.logger = deps.ports.logger.child({ group });
     this.tracing = deps.tracing;
@@ -105,6 +109,10 @@ export class TransactionalMember {
     };
     this.#partitions = new PartitionSet({ onGap }, { ...settings.reading, ...BUFFERS }, deps, {
       onData,
+      handlers: () => {
+        const { state, problems = [] } = options.activity?.() ?? {};
+        return { running: Number(state === 'working' || problems.length > 0), troubles: [] };
+      },
       onFailed,
       onNoStart: (_, error) => onFailed(error),
       onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
@@ -154,6 +162,11 @@ export class TransactionalMember {
   lag(partition: TopicPartition): number | undefined {
     const ownership = this.#assignments.find(partition);
     return ownership && this.#partitions.lag(ownership.reader);
+  }
+
+  /** The member epoch, which changes when a member joins or leaves the group. 0: not a member at the moment. */
+  get epoch(): number {
+    return this.#assignments.membership.epoch;
   }
 
   /** Returns the topic id of a partition, or undefined if the partition is not assigned to this member. */
@@ -251,6 +264,11 @@ export class TransactionalMember {
   /** Gives up all partitions, and leaves the group. Pass `error` if the reason is a failure. */
   close(error?: RelevoError): Promise<void> {
     return (this.#closing ??= this.#close(error));
+  }
+
+  #activity(): Activity {
+    const { oldestUnfinishedMs, problems, inProgress = [] } = this.#options.activity?.() ?? {};
+    return withWork({ ...this.#assignments.activity(), inProgress }, oldestUnfinishedMs, problems);
   }
 
   async #close(error: RelevoError | undefined): Promise<void> {

@@ -4,6 +4,7 @@ import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import { deadLetterRecord } from '../consumer/dead-letters.ts';
+import { ErrorStacks } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
@@ -46,6 +47,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
   readonly #handler: ProcessorOptions<Key, Value, OutKey, OutValue>['handler'];
   readonly #settings: ProcessorSettings;
   readonly #deps: AccumulatorDeps;
+  readonly #stacks = new ErrorStacks();
   readonly #input: Deserializers<Key, Value>;
   readonly #outputs: RecordPreparer<OutKey, OutValue>;
   readonly #letters: RecordPreparer<Uint8Array | null, Uint8Array | null>;
@@ -125,6 +127,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       offset,
       deadLetterTopic,
       why,
+      ...this.#stacks.firstOf(error),
     });
     const letter = { ...raw, error: why, handling: { group: input.group, attempts } };
     const records = [this.#letters.prepare(deadLetterRecord(letter, deadLetterTopic))];

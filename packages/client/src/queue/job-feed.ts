@@ -26,8 +26,8 @@ export class JobFeed {
   readonly #prefetch: Prefetch;
   readonly #turns: Turns;
   readonly #waiting = new Fifo<(job: StartedJob | undefined) => void>();
-  /** The jobs that the application has received, and whose locks this worker still holds. */
-  readonly #started = new Set<HeldJob>();
+  /** The jobs that the application has received, and whose locks this worker still holds, with their start times. */
+  readonly #started = new Map<HeldJob, number>();
   #session: WorkSession | undefined;
   #loops = 1;
   #isStopped = false;
@@ -43,6 +43,12 @@ export class JobFeed {
 
   get stall(): Wait | undefined {
     return this.#session?.stall;
+  }
+
+  /** How long the application has had its oldest unacknowledged job. */
+  get oldestMs(): number | undefined {
+    const [startedMs] = this.#started.values();
+    return startedMs === undefined ? undefined : this.#deps.ports.clock.monotonicMs() - startedMs;
   }
 
   /** Starts fetching jobs. Call it once the worker has joined the queue, and again if the cluster is replaced. */
@@ -144,7 +150,7 @@ export class JobFeed {
     if (held === undefined) return undefined;
     this.#turns.started(startedMs);
     this.#prefetch.started(startedMs);
-    this.#started.add(held);
+    this.#started.set(held, startedMs);
     const bytes = (held.record.key?.length ?? 0) + (held.record.value?.length ?? 0);
     return { held, startedMs, bytes };
   }

@@ -1,11 +1,11 @@
 /** Notices jobs that hang, and handlers that keep failing. */
-import { messageOf } from '@relevo/base/errors';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { SlowRecords } from '../group/slow-records.ts';
 import type { BusyRecords } from '../group/slow-records.ts';
-import type { HandlerState } from '../handlers/handler-state.ts';
+import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
+import { errorKind } from '../health/failures.ts';
 
 type WatchPorts = Pick<Ports, 'clock' | 'timers' | 'logger'>;
 
@@ -52,18 +52,17 @@ export class JobWatch {
   failed({ topic, record: { partition, offset } }: HeldJob, thrown: unknown): void {
     const lastMs = this.#ports.clock.monotonicMs();
     const { failures = 0, firstMs = lastMs } = this.#failures ?? {};
-    const error = messageOf(thrown);
+    const error = errorKind(thrown);
     this.#failures = { topic, partition, offset, failures: failures + 1, error, firstMs, lastMs };
   }
 
   state(): HandlerState {
-    const busy = this.#busy();
-    const troubles = this.slowRecords.troubles(busy);
+    const troubles: HandlerTrouble[] = [];
     if (this.#failures !== undefined) {
       const { firstMs, lastMs, ...last } = this.#failures;
       troubles.push({ kind: 'failing', ...last, forMs: Math.round(lastMs - firstMs) });
     }
-    return { running: busy.length, troubles };
+    return this.slowRecords.stateOf(this.#busy(), troubles);
   }
 
   #busy(): BusyRecords<TopicPartition>[] {

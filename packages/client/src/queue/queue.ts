@@ -18,11 +18,13 @@ import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
+import { ErrorStacks } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
+import { withWork } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
@@ -65,6 +67,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #feed: JobFeed;
   #membership: QueueMembership | undefined;
   readonly #watch: JobWatch;
+  readonly #stacks = new ErrorStacks();
   readonly #settingsWatch: SettingsWatch;
   readonly #context: JobContext<Key, Value>;
   readonly #ignoreFailure: () => void;
@@ -168,6 +171,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
         ? handler
         : (job, context) => tracing.handle(this.group, [job], () => handler(job, context));
     this.#watch.slowRecords.hasTimeout = options.timeoutMs !== undefined;
+    this.#watch.slowRecords.call = 'handler';
     for (let loop = 0; loop < settings.concurrency; loop++) {
       this.#loops[loop] = this.#work(loop, handle, options).catch((error: unknown) =>
         this.#fail(callbackError('onError', error)),
@@ -188,14 +192,15 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   /** Returns the worker's state and problems, for `Relevo.health`. */
   static activityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
     const { metadata, ports } = queue.#deps;
-    const { running, troubles } = queue.#watch.state();
+    const { oldestMs, troubles } = queue.#watch.state();
     const problems = [
       ...waitProblems('unavailable', queue.#membership?.joining ?? queue.#feed.stall, ports.clock),
       ...missingTopics(queue.#settings.topics, metadata.view),
       ...troubles.map(handlerProblem),
     ];
-    if (queue.#membership?.hasJoined !== true) return { state: 'starting', problems };
-    return { state: running > 0 ? 'working' : 'idle', problems };
+    const state = queue.#membership?.hasJoined === true ? 'idle' : 'starting';
+    // A handler can outlast its job's lock, and a loop can go on without acknowledging its job.
+    return withWork(withWork({ state, problems }, oldestMs), queue.#feed.oldestMs);
   }
 
   /**
@@ -371,7 +376,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
           if (failure === undefined) warnIfFailed(this.#deps.ports.logger, held, action);
         });
         this.#watch.failed(held, error);
-        if (options.onError === undefined) this.#warn('the handler of a job failed', held, error);
+        if (options.onError === undefined)
+          this.#warn('the handler of a job failed', held, error, this.#stacks.firstOf(error));
         else options.onError(job, error);
       } finally {
         // The handler of a cancelled job has stopped, so the leader may now finish the job and free its key.
@@ -397,8 +403,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     }
   }
 
-  #warn(event: string, job: HeldJob, error: unknown): void {
+  #warn(event: string, job: HeldJob, error: unknown, stack?: object): void {
     const fields = { group: this.group, job: jobName(job), attempt: job.attempt };
-    this.#deps.ports.logger.warn(event, { ...fields, error: messageOf(error) });
+    this.#deps.ports.logger.warn(event, { ...fields, error: messageOf(error), ...stack });
   }
 }

@@ -164,7 +164,7 @@ test(
       },
     });
     await scene.untilRead(900, 45_000);
-    expect(client.metrics().lag).toContainEqual({ ...partition, records: 99 });
+    expect(client.metrics().lag).toContainEqual({ ...partition, records: 100 });
     await scene.untilRead(1_000);
     expect(lags.slice(900)).toEqual(upTo(100).toReversed());
   }),

@@ -110,7 +110,7 @@ describe.each(['consumer', 'queue', 'processor'] as const)('a %s', (kind) => {
       await scene.write(1);
       await until(scene, 'live, ready: stalled failing');
       expect(scene.client.health().readers[0].problems[0].message).toMatch(
-        /offset 0.*out of stock/,
+        /offset 0.*attempts in a row have failed/,
       );
     }),
   );
