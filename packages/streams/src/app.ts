@@ -3,7 +3,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import type { MetricsRegistry, Relevo, Topic } from '@relevo/client';
-import { invalid, memberFactoryOf, portsOf, untilAvailable } from '@relevo/client/internal';
+import {
+  callError,
+  invalid,
+  memberFactoryOf,
+  portsOf,
+  reportActivity,
+  untilAvailable,
+  withWait,
+} from '@relevo/client/internal';
+import type { Wait } from '@relevo/client/internal';
 import { mermaidOf } from '@relevo/domain/stream-topology';
 import type {
   GlobalTable,
@@ -15,7 +24,7 @@ import type {
   TableOptions,
   WithoutSerializers,
 } from './api.ts';
-import { deploy } from './instance/deployment.ts';
+import { asRefusal, deploy } from './instance/deployment.ts';
 import type { Deployment } from './instance/deployment.ts';
 import { Instance } from './instance/instance.ts';
 import { Counters, register } from './metrics.ts';
@@ -178,16 +187,44 @@ export class StreamsApp {
   }
 
   async #run(relevo: Relevo): Promise<void> {
-    const { signal } = this.#closing;
-    const deployment = await untilAvailable(relevo, { signal }, () => deploy(this.#graph, relevo));
-    if (deployment === undefined) return;
-    const storage = await openStorage(deployment, relevo);
+    const prepared = await this.#prepare(relevo);
+    if (prepared === undefined) return;
+    const { deployment, storage } = prepared;
     try {
       if (this.#isClosed) return;
       this.#instance = new Instance(relevo, deployment, storage);
       await this.#instance.run();
     } finally {
       await storage.close();
+    }
+  }
+
+  /** Deploys the topology and opens the storage. Meanwhile, it stands in for the instance in the client's health. */
+  async #prepare(
+    relevo: Relevo,
+  ): Promise<{ deployment: Deployment; storage: Storage } | undefined> {
+    const { signal } = this.#closing;
+    const { clock } = portsOf(relevo);
+    let wait: Wait | undefined = {
+      sinceMs: clock.monotonicMs(),
+      why: 'the cluster has not described or created its topics',
+    };
+    const end = reportActivity(relevo, `an instance of group "${this.id}"`, () =>
+      withWait({ state: 'starting', problems: [] }, wait, clock),
+    );
+    try {
+      const deployment = await untilAvailable(relevo, { signal }, () =>
+        deploy(this.#graph, relevo),
+      );
+      wait = undefined;
+      return deployment && { deployment, storage: await openStorage(deployment, relevo) };
+    } catch (error) {
+      const failure = callError('the application failed', error);
+      // A restart can mend the local storage, but not what the cluster refuses.
+      if (!signal.aborted && failure.code !== 'CLOSED') end(wait ? asRefusal(failure) : failure);
+      throw error;
+    } finally {
+      end();
     }
   }
 }

@@ -6,6 +6,7 @@ import { rememberBytes } from './codec.ts';
 import { losesDigits } from './large-integers.ts';
 import type { TaskContext } from './operators/operator.ts';
 import { jsonTextOf, textOf } from './record-text.ts';
+import type { TopicPartition } from '@relevo/client';
 import { isThenable, keyText } from './values.ts';
 
 type Serializers = Pick<SourceOptions<unknown>, 'key' | 'value'>;
@@ -52,7 +53,7 @@ export class PartitionDeserializer {
   }
 
   /** Deserializes a record, or throws. After `pending` (an async serializer), call it again when the task is woken. */
-  fieldsOf(record: RecordBytes): Fields | 'pending' {
+  fieldsOf(record: RecordBytes & TopicPartition): Fields | 'pending' {
     const { offset } = record;
     if (this.#calls.size > 0 && this.#calls.has(offset)) {
       const outcome = this.#calls.get(offset);
@@ -62,11 +63,14 @@ export class PartitionDeserializer {
     }
     const fields = deserialize(record, this.#serializers, this.#warn);
     if (!(fields instanceof Promise)) return fields;
-    void this.#await(offset, fields);
+    void this.#await(record, fields);
     return 'pending';
   }
 
-  async #await(offset: number, call: Promise<Fields>): Promise<void> {
+  async #await(origin: RecordBytes & TopicPartition, call: Promise<Fields>): Promise<void> {
+    const { offset } = origin;
+    const running = { call: 'deserialize', origin } as const;
+    this.#task.calls.add(running);
     this.#calls.set(offset, undefined);
     this.#task.inFlight(1, 0);
     try {
@@ -77,6 +81,7 @@ export class PartitionDeserializer {
         throw error;
       });
     }
+    this.#task.calls.delete(running);
     this.#task.inFlight(-1, 0);
   }
 }

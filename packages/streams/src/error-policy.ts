@@ -1,7 +1,7 @@
 /** What happens to a record that has failed. */
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import { invalid } from '@relevo/client/internal';
+import { invalid, withProblem } from '@relevo/client/internal';
 import { CodecError } from './codec.ts';
 import { synchronous } from './operators/operator.ts';
 import { isErrorPolicy } from './options.ts';
@@ -50,6 +50,9 @@ export class Failure {
     const cause = this.#cause;
     const isSerialization = cause instanceof RelevoError && cause.code === 'SERIALIZATION_FAILED';
     const code = isSerialization ? 'SERIALIZATION_FAILED' : 'HANDLER_FAILED';
-    return new RelevoError(code, `${this.why}; ${advice}`, { cause });
+    const { step: call, topic, partition, offset } = this.#record;
+    const isRead = topic !== undefined && partition !== undefined && offset !== undefined;
+    const error = new RelevoError(code, `${this.why}; ${advice}`, { cause });
+    return withProblem(error, { call, ...(isRead && { topic, partition, offset }) });
   }
 }

@@ -6,9 +6,15 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RelevoError } from '@relevo/client';
-import { deferred } from '@relevo/client/internal';
-import type { OwnedPartition, Progress, TransactionalMember } from '@relevo/client/internal';
+import { SLOW_MS, deferred, slowCall, withWork } from '@relevo/client/internal';
+import type {
+  Activity,
+  OwnedPartition,
+  Progress,
+  TransactionalMember,
+} from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
+import { withCalls } from '../task/running-calls.ts';
 import { Task } from '../task/task.ts';
 import type { Checkpoint } from '../task/task.ts';
 import type { TaskHost } from '../task/task-state.ts';
@@ -45,6 +51,8 @@ export class AssignedTask {
   readonly #committed = new Map<string, number | undefined>();
   /** The topics from which the task had processed events by its last checkpoint. */
   readonly #takenFrom = new Set<string>();
+  /** When a sample first saw the task check or restore its stores, in monotonic ms. */
+  #restoringSinceMs: number | undefined;
   readonly #abort = new AbortController();
   readonly #ended = deferred<void>();
 
@@ -122,6 +130,36 @@ export class AssignedTask {
       const end = Math.max(position + lag + blocked, this.endOffsets.get(topic) ?? 0);
       return { topic, partition, records: end - (this.#committed.get(topic) ?? position) };
     });
+  }
+
+  /** The records that were read, but are not committed yet. */
+  uncommitted(): NonNullable<Activity['inProgress']> {
+    return this.sources.map(({ topic, partition, position = 0 }) => {
+      const records = position - (this.#committed.get(topic) ?? position);
+      return { topic, partition, records };
+    });
+  }
+
+  /** Adds the task's work to `activity`. Restores take turns, so one is stalled only if none has moved since `movedMs`. */
+  addTo(activity: Activity, nowMs: number, movedMs: number): Activity {
+    const { task, stage, partition, sources } = this;
+    const [only] = sources.length === 1 ? sources : [];
+    if (task !== undefined) {
+      const { calls, stepsBehind } = task.state;
+      const place = { partition, ...(only && { topic: only.topic }) };
+      return withCalls(withWork(activity, stepsBehind > 0 ? 0 : undefined), calls, place, nowMs);
+    }
+    // The member itself reports a wait for committed offsets.
+    if (sources.some(({ position }) => position === undefined)) return withWork(activity, 0);
+    const forMs = nowMs - Math.max((this.#restoringSinceMs ??= nowMs), movedMs);
+    const topic = stage.changelogs[0] ?? sources[0]?.topic ?? '';
+    const at = {
+      call: 'the restore of the state',
+      cause: 'unavailable',
+      topic,
+      partition,
+    } as const;
+    return withWork(activity, forMs, forMs < SLOW_MS ? [] : [slowCall(at, forMs)]);
   }
 
   end(): void {

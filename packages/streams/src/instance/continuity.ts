@@ -13,12 +13,16 @@
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
 import type { Gap, Relevo } from '@relevo/client';
+import { withProblem } from '@relevo/client/internal';
 import type { OwnedPartition } from '@relevo/client/internal';
 import { parseMetadata } from '../task/partition-clock.ts';
 import type { TaskState } from '../task/task-state.ts';
 import { mistake, parentsOf, upstreamOf } from '../topology/graph.ts';
 import type { Stage } from '../topology/plan.ts';
 import type { Deployment } from './deployment.ts';
+
+const needsRestart = (message: string): Error =>
+  withProblem(mistake(message), { cause: 'stopped', message });
 
 export class Continuity {
   readonly #relevo: Relevo;
@@ -68,7 +72,7 @@ export class Continuity {
     }
     for (const { topic, timeline } of described)
       if (timeline.id !== this.#topics.get(topic)?.timelineId)
-        throw mistake(`"${topic}" was moved or restored while this instance ran; restart it`);
+        throw needsRestart(`"${topic}" was moved or restored while this instance ran; restart it`);
   }
 
   /** Returns an error message if the committed offsets were reset, or if a state store has missed records. */

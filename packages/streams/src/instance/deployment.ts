@@ -1,6 +1,6 @@
 /** Runs when an application starts: validates its topology, creates its topics, and saves the topology in a topic. */
-import type { ListedTopic, Relevo } from '@relevo/client';
-import { portsOf, readTopology } from '@relevo/client/internal';
+import type { ListedTopic, Relevo, RelevoError } from '@relevo/client';
+import { portsOf, readTopology, withProblem } from '@relevo/client/internal';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { decodeMessage } from '../task/repartition-format.ts';
@@ -79,6 +79,10 @@ export async function takeOver(
   refuse(id, await unreadProblems(plan.graph, abandoned, relevo));
   if (stored.epoch !== epoch) await store(relevo, plan.graph, successor(stored, topology));
 }
+
+/** Makes `health()` report this error as a refusal, which a restart would only meet again. Its text must quote no record. */
+export const asRefusal = (error: RelevoError): RelevoError =>
+  withProblem(error, { cause: 'refused', message: error.message });
 
 function refuse(id: string, problems: readonly string[]): void {
   if (problems.length === 0) return;

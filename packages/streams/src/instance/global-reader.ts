@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Consumer, Relevo } from '@relevo/client';
 import { untilAvailable } from '@relevo/client/internal';
+import type { PendingCalls } from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
 import { GlobalStore } from '../state/global-store.ts';
 import type { GlobalSource, GlobalStoreDeps } from '../state/global-store.ts';
@@ -9,6 +10,7 @@ import type { GlobalSource, GlobalStoreDeps } from '../state/global-store.ts';
 interface ReaderDeps extends GlobalStoreDeps {
   readonly relevo: Relevo;
   readonly signal: AbortSignal;
+  readonly calls: PendingCalls;
   fail(error: unknown): void;
 }
 
@@ -70,8 +72,11 @@ export class GlobalReader {
   }
 
   async #follow(): Promise<void> {
-    for await (const records of this.#consumer.batches())
-      await (this.#applying = this.store.apply(records));
+    for await (const records of this.#consumer.batches()) {
+      const { topic = '', partition = 0, offset = 0 } = records[0] ?? {};
+      const at = { call: 'deserialize', topic, partition, offset };
+      await (this.#applying = this.#deps.calls.track(at, this.store.apply(records)));
+    }
   }
 
   readonly #fail = (error: unknown): void => {

@@ -5,9 +5,19 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
 import type { Gap, Relevo, RelevoError } from '@relevo/client';
-import { callError, deferred, memberFactoryOf, untilAvailable } from '@relevo/client/internal';
-import type { Registry, TransactionalMember } from '@relevo/client/internal';
+import {
+  ErrorStacks,
+  PendingCalls,
+  callError,
+  deferred,
+  memberFactoryOf,
+  portsOf,
+  untilAvailable,
+  withWait,
+} from '@relevo/client/internal';
+import type { Activity, Registry, TransactionalMember, Wait } from '@relevo/client/internal';
 import { addressOf, memberName } from '@relevo/domain/stream-topology';
 import type { KeyLocation } from '../api.ts';
 import { Counters, addCounters } from '../metrics.ts';
@@ -22,11 +32,12 @@ import { mistake } from '../topology/graph.ts';
 import type { Plan, Stage } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
 import { Continuity } from './continuity.ts';
-import { takeOver } from './deployment.ts';
+import { asRefusal, takeOver } from './deployment.ts';
 import type { Deployment } from './deployment.ts';
 import { GlobalReader } from './global-reader.ts';
 import { Restorer } from './restorer.ts';
 import { StandstillWatch } from './standstill.ts';
+import { SupersessionWatch } from './supersession.ts';
 import { purgeRepartitionTopics, watchQuietPartitions } from './upkeep.ts';
 
 /** How long tasks run before they yield the event loop to heartbeats and commits. */
@@ -43,10 +54,14 @@ export class Instance implements TaskHost, StoreHost {
   readonly isRealTime = true;
   readonly #relevo: Relevo;
   readonly #deployment: Deployment;
+  readonly #clock: Clock;
   readonly #member: TransactionalMember;
   readonly #continuity: Continuity;
   readonly #restorer: Restorer;
   readonly #globals: readonly GlobalReader[];
+  /** The batches that are being applied to global tables. */
+  readonly #globalCalls: PendingCalls;
+  readonly #stacks = new ErrorStacks();
   readonly #counters = new Counters();
   /** The assigned tasks, in the order in which they will run next. */
   readonly #assigned = new Set<AssignedTask>();
@@ -59,6 +74,9 @@ export class Instance implements TaskHost, StoreHost {
   /** Resolves when no task that has ended writes to a local store any more. */
   #endedSettled: Promise<void> = Promise.resolve();
   #standstill: StandstillWatch | undefined;
+  #supersession: SupersessionWatch | undefined;
+  /** Since when the instance has been trying to commit, across failed transactions. */
+  #commitWait: Wait | undefined;
   #takeOversRunning = 0;
   #isAwake = false;
   #hasJoined = false;
@@ -70,6 +88,8 @@ export class Instance implements TaskHost, StoreHost {
     this.plan = plan;
     this.#relevo = relevo;
     this.#deployment = deployment;
+    this.#clock = portsOf(relevo).clock;
+    this.#globalCalls = new PendingCalls(this.#clock);
     this.#continuity = new Continuity(relevo, deployment);
     this.#restorer = new Restorer(relevo, deployment, storage, this.#counters);
     const sources = plan.stages.flatMap((stage) => stage.sources);
@@ -84,6 +104,7 @@ export class Instance implements TaskHost, StoreHost {
         ]),
       ),
       transactionTimeoutMs,
+      activity: () => this.#activity(),
       onGap: (gap) => this.#onGap(gap),
       onAssigned: () => {
         void this.#takeOver();
@@ -105,6 +126,7 @@ export class Instance implements TaskHost, StoreHost {
           registry: this.registry,
           settings: plan.graph.settings,
           counters: this.#counters,
+          calls: this.#globalCalls,
           signal: this.#closed.signal,
           warn: (event, fields) => this.warn(event, fields),
           fail: (error) => this.#fail(error),
@@ -130,6 +152,7 @@ export class Instance implements TaskHost, StoreHost {
     };
     watchQuietPartitions(deps);
     purgeRepartitionTopics(deps);
+    this.#supersession = new SupersessionWatch(deps);
     this.#standstill = new StandstillWatch({
       ...deps,
       assigned: this.#assigned,
@@ -188,6 +211,16 @@ export class Instance implements TaskHost, StoreHost {
     );
   }
 
+  #activity(): Activity {
+    const nowMs = this.#clock.monotonicMs();
+    const tasks = [...this.#assigned];
+    const problems = this.#supersession?.problems ?? [];
+    let activity = this.#globalCalls.addTo({ state: 'idle', problems });
+    for (const task of tasks) activity = task.addTo(activity, nowMs, this.#restorer.movedMs);
+    const inProgress = tasks.flatMap((task) => task.uncommitted());
+    return withWait({ ...activity, inProgress }, this.#commitWait, this.#clock);
+  }
+
   // ------------------------------------------------------------------------------ for tasks and queries
 
   get tracing(): TaskHost['tracing'] {
@@ -222,11 +255,12 @@ export class Instance implements TaskHost, StoreHost {
     setImmediate(() => this.#work());
   }
 
-  warn(event: string, fields: { readonly step: string }): void {
+  warn(event: string, fields: { readonly step: string }, error?: unknown): void {
     const name = event + fields.step;
-    if (Date.now() - (this.#warnedMs.get(name) ?? 0) < WARN_INTERVAL_MS) return;
+    const stack = this.#stacks.firstOf(error);
+    if (!stack && Date.now() - (this.#warnedMs.get(name) ?? 0) < WARN_INTERVAL_MS) return;
     this.#warnedMs.set(name, Date.now());
-    this.#member.logger.warn(event, fields);
+    this.#member.logger.warn(event, { ...fields, ...stack });
   }
 
   partitionsOf(stage: Stage): readonly number[] {
@@ -292,6 +326,8 @@ export class Instance implements TaskHost, StoreHost {
     });
     this.wake();
     if (taken.length > 0 || this.#member.isUnsettled) {
+      const why = 'the cluster has not committed its transaction';
+      this.#commitWait ??= { sinceMs: this.#clock.monotonicMs(), why };
       const lastOffsets = await this.#member.commit(
         taken.flatMap(({ checkpoint }) => checkpoint.lists),
         taken.flatMap(({ progress }) => progress),
@@ -302,6 +338,7 @@ export class Instance implements TaskHost, StoreHost {
         this.#end(taken.map(({ assigned }) => assigned));
         await sleep(FAILED_COMMIT_PAUSE_MS);
       } else {
+        this.#commitWait = undefined;
         const rest = [...lastOffsets];
         await Promise.all(
           taken.map(({ checkpoint }) => checkpoint.apply(rest.splice(0, checkpoint.lists.length))),
@@ -310,7 +347,8 @@ export class Instance implements TaskHost, StoreHost {
         for (const { assigned, progress } of taken) assigned.committed(progress);
         this.#counters.commits++;
       }
-    }
+    } else if ([...this.#assigned].every(({ task }) => task !== undefined))
+      this.#commitWait = undefined;
     this.#end(finished);
   }
 
@@ -426,6 +464,7 @@ export class Instance implements TaskHost, StoreHost {
 
   #fail(error: unknown): void {
     this.#failure ??= callError('the application failed', error);
+    if (this.#failure.code === 'INVALID_ARGUMENT') asRefusal(this.#failure);
     void this.#member.close(this.#failure);
     this.#end([...this.#assigned]);
   }

@@ -6,6 +6,7 @@ import { assert } from '@relevo/base/assert';
 import { Semaphore } from '@relevo/base/semaphore';
 import { RelevoError, serializers } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
+import { portsOf } from '@relevo/client/internal';
 import type { Counters } from '../metrics.ts';
 import type { Change, ChangelogPosition, LocalStore, Storage } from '../state/local-store.ts';
 import { mistake } from '../topology/graph.ts';
@@ -26,6 +27,8 @@ interface Restore {
 }
 
 export class Restorer {
+  /** When any store last got records, in monotonic ms. */
+  movedMs: number = -Infinity;
   readonly #relevo: Relevo;
   readonly #topics: Deployment['topics'];
   readonly #storage: Storage;
@@ -109,6 +112,7 @@ export class Restorer {
     let bytes = 0;
     for await (const records of consumer.batches()) {
       this.#counters.recordsRestored += records.length;
+      this.movedMs = portsOf(this.#relevo).clock.monotonicMs();
       for (const { key, value, offset: at } of records) {
         changes.push({ key: key ?? '', value });
         bytes += CHANGE_BYTES + (key?.length ?? 0) + (value?.length ?? 0);

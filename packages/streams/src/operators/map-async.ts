@@ -4,9 +4,10 @@ import { messageOf } from '@relevo/base/errors';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
-import { deferred, isUnrecoverable, onAbort } from '@relevo/client/internal';
+import { deferred, errorKind, isUnrecoverable, onAbort } from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
 import { durationText } from '../durations.ts';
+import type { RunningCall } from '../task/running-calls.ts';
 import { remade } from './operator.ts';
 import type { CreateOperator, Event, OperatorContext } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
@@ -55,16 +56,26 @@ async function callWithRetries(
   event: Event,
   context: OperatorContext,
 ): Promise<unknown> {
-  const { signal } = context.task;
-  for (let attempt = 1; ; attempt++) {
-    try {
-      signal.throwIfAborted();
-      return await callOnce(step, event, attempt, signal);
-    } catch (error) {
-      if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
-      context.warn('a call failed, trying again', messageOf(error));
+  const { signal, calls } = context.task;
+  const hasTimeout = step.timeoutMs !== undefined;
+  const running: RunningCall = { call: 'mapAsync', origin: event.origin, hasTimeout };
+  calls.add(running);
+  try {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        signal.throwIfAborted();
+        return await callOnce(step, event, attempt, signal);
+      } catch (error) {
+        if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
+        context.warn('a call failed, trying again', messageOf(error), error);
+        running.failed = { attempts: attempt, error: errorKind(error) };
+      }
+      running.attemptSinceMs = Infinity;
+      await sleep(backoffMs(step.backoff, attempt - 1, RANDOM), undefined, { signal });
+      running.attemptSinceMs = undefined;
     }
-    await sleep(backoffMs(step.backoff, attempt - 1, RANDOM), undefined, { signal });
+  } finally {
+    calls.delete(running);
   }
 }
 

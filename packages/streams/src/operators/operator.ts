@@ -8,6 +8,7 @@ import type { Spans } from '../spans.ts';
 import type { KeyRange } from '../state/local-store.ts';
 import type { Store } from '../state/store.ts';
 import type { Timers } from '../state/timers.ts';
+import type { RunningCall } from '../task/running-calls.ts';
 
 export interface Event<Key = string | null> extends RecordInfo<Key> {
   readonly value: unknown;
@@ -54,7 +55,8 @@ export interface OperatorContext {
   hasKey(event: Event): event is Event<string>;
   late(event: Event): void;
   unmatched(): void;
-  warn(event: string, why: string): void;
+  /** Logs a warning, with the stack of `error` if it is of a new kind. */
+  warn(event: string, why: string, error?: unknown): void;
   /** Applies `onError` to an error that was already reported once, without writing a second dead letter. */
   failedAgain(event: Event, error: unknown): void;
   /** Applies `onError` to an event that has failed. */
@@ -72,6 +74,8 @@ export interface TaskContext {
   readonly wallMs: number;
   readonly signal: AbortSignal;
   readonly spans: Spans | undefined;
+  /** Operators list each asynchronous call of the user's code here while it runs. */
+  readonly calls: Set<RunningCall>;
   globalRow(table: string, key: string): unknown;
   /** Queues an output record for the next commit. Throws if it breaks a limit of the topic, such as its size. */
   write(

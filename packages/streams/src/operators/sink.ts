@@ -27,8 +27,12 @@ export function sink(topic: string, options: AnySinkOptions): CreateOperator {
       onEvent(event) {
         const key = event.key === null ? null : keys.serialize(event.key);
         const value = isThenable(key) ? key.then(() => valueOf(event)) : valueOf(event);
-        if (calls.isEmpty && !isThenable(value)) write(event, key, value);
-        else void calls.add(event, Promise.all([key, value]), (both) => write(event, ...both));
+        if (calls.isEmpty && !isThenable(value)) return write(event, key, value);
+        const running = { call: 'serialize', origin: event.origin } as const;
+        context.task.calls.add(running);
+        void calls
+          .add(event, Promise.all([key, value]), (both) => write(event, ...both))
+          .then(() => context.task.calls.delete(running));
       },
     };
   };

@@ -162,8 +162,8 @@ export class StepNode implements OperatorContext {
     this.task.counters.recordsUnmatched++;
   }
 
-  warn(event: string, why: string): void {
-    this.task.host.warn(event, { step: this.#name, why });
+  warn(event: string, why: string, error?: unknown): void {
+    this.task.host.warn(event, { step: this.#name, why }, error);
   }
 
   failedAgain(event: Event, error: unknown): void {

@@ -17,6 +17,7 @@ import { Spans } from '../spans.ts';
 import type { GlobalStore } from '../state/global-store.ts';
 import type { StoreOwner } from '../state/store.ts';
 import { encodeEvent } from './repartition-format.ts';
+import type { RunningCall } from './running-calls.ts';
 
 /** An output topic's limits. We check them early, as a record rejected by the broker fails the whole transaction. */
 export interface TopicLimits {
@@ -51,7 +52,11 @@ export interface TaskHost {
   limitsOf(topic: string): TopicLimits;
   /** Asks the host to run its tasks, because one may be able to continue. */
   wake(): void;
-  warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
+  warn(
+    event: string,
+    fields: { readonly step: string; readonly why?: string },
+    error?: unknown,
+  ): void;
 }
 
 /** The bytes added to each record's size estimate, to cover its framing in a batch or its overhead in memory. */
@@ -63,6 +68,7 @@ export class TaskState implements TaskContext, StoreOwner {
   readonly host: TaskHost;
   readonly partition: number;
   readonly spans: Spans | undefined;
+  readonly calls: Set<RunningCall> = new Set();
   /** The wall-clock time at the start of the current `Task.run`. */
   wallMs: number;
   counters: Counters = new Counters();
@@ -211,10 +217,8 @@ export class TaskState implements TaskContext, StoreOwner {
     this.spans?.failed(event.origin, cause);
     if (policy instanceof RelevoError) return this.stop(policy);
     this.counters.recordsFailed++;
-    this.host.warn(policy === 'skip' ? 'skipping records that fail' : 'writing dead letters', {
-      step,
-      why: failure.why,
-    });
+    const fate = policy === 'skip' ? 'skipping records that fail' : 'writing dead letters';
+    this.host.warn(fate, { step, why: failure.why }, cause);
     try {
       if (policy !== 'skip') this.#bury(policy.deadLetterTopic, step, event, failure.error);
     } catch (refusal) {
