@@ -154,7 +154,7 @@
         if (!keepsMinRacks([...from, ...known.isr, ...known.elr], to, rules.racks)) {
       wrong: |-
         if (false) {
-  caughtBy: { scenario: swarm, profile: zones, seed: 53 }
+  caughtBy: { scenario: drills, profile: move-into-one-rack, seed: 1 }
   says: Z2
 
 - name: preferred-racks-ignored

@@ -476,7 +476,7 @@
       right: |-
         if (!partition.state.isVerified) assertKnowsLatest(partition);
       wrong: ''
-  caughtBy: { scenario: swarm, profile: minority, seed: 184 }
+  caughtBy: { scenario: drills, profile: reader-ahead, seed: 1 }
   says: were read, but
 
 - name: unconfirmed-leader-truncates

@@ -21,6 +21,11 @@ export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'interrupted-deletion': withMoves(interruptedDeletion),
   'late-cancel': withMoves(lateCancel),
   'late-move': withMoves(lateMove),
+  'move-into-one-rack': {
+    ...withMoves(moveIntoOneRack),
+    booted: [0, 1],
+    settings: { 'broker.rack': 'a' },
+  },
   'removed-leader': { ...withMoves(removedLeader), settings: LONG_TIMEOUTS },
   'unaware-former-leader': { ...withMoves(unawareFormerLeader), settings: LONG_TIMEOUTS },
   'cancel-removes-leader': { ...withMoves(cancelRemovesLeader), settings: LONG_TIMEOUTS },
@@ -121,6 +126,17 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
   frozen.resume();
   await late;
   check(drill.partition.replicas.join() === '1', 'K9: a move has started after its cancellation');
+  await drill.untilWhole();
+}
+
+/** A move must not leave a partition in fewer racks than `min.insync.racks`. */
+async function moveIntoOneRack(drill: Drill, move: Move): Promise<void> {
+  drill.reconfigure(2, { 'broker.rack': 'b' });
+  await drill.boot(2);
+  await drill.createTopic([1, 2], { 'min.insync.racks': 2 });
+  await move([1, 0]);
+  await drill.world.sleep(2_000);
+  check(drill.partition.isr.includes(2), 'Z2: a move has left the partition in one rack');
   await drill.untilWhole();
 }
 

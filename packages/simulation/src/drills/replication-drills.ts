@@ -1,4 +1,5 @@
 /** Drills of truncation, in-sync sets, elections and disks. */
+import { messageOf } from '@relevo/base/errors';
 import { check } from '../cluster/run.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
@@ -27,6 +28,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
   'outdated-outsider': {
     run: (drill) => withOutsider(drill, { shortened: [0, 1], awayMs: 4_000 }),
   },
+  'reader-ahead': { run: readerAhead },
   'hand-back': {
     hasOneVoter: true,
     settings: { 'leader.handback.delay.ms': String(HAND_BACK_MS) },
@@ -199,6 +201,29 @@ async function withOutsider(
   const isKept = cluster.ids.every((id) => drill.hasAll(id));
   check(isKept, 'lost-write: the intact replicas have followed the one with a short log');
   await drill.untilWhole();
+}
+
+/** A leader restarts with records missing that a consumer has read. It must not call them lost while a peer may have them. */
+async function readerAhead(drill: Drill): Promise<void> {
+  const { world, client } = drill;
+  await drill.createTopic([1, 2]);
+  await drill.send(3);
+  const { acknowledged } = drill;
+  const records = client.consumer({ topics: [TOPIC], from: 'earliest' })[Symbol.asyncIterator]();
+  for (let left = acknowledged; left > 0; left--)
+    await drill.within('a record is read', records.next());
+  const outcome = records.next().then(
+    (next) => `offset ${next.done === true ? 'none' : next.value.offset}`,
+    (error: unknown) => messageOf(error),
+  );
+  await Promise.all([drill.kill(2), drill.kill(1)]);
+  drill.shortenLog(1);
+  await drill.boot(1);
+  await world.sleep(3_000);
+  await drill.boot(2);
+  await drill.untilWhole();
+  const got = await drill.within('the consumer goes on', outcome);
+  check(got === `offset ${acknowledged}`, `instead of the next record, the consumer got ${got}`);
 }
 
 /** The preferred replica comes back, and must keep up for a while before it leads again. */
