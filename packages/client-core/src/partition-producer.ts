@@ -167,7 +167,12 @@ export class PartitionProducer<
 
   /** Sets the producer id and its first epoch. This class bumps the epoch without asking a broker (KIP-360). */
   identify(identity: ProducerIdentity, nextSequence = 0): void {
-    this.#identity = identity;
+    // A leader that has shed producers refuses all up to their highest id and epoch. A new id can be
+    // below that too, so the epoch grows with each further refusal.
+    const refusals = this.#restartsInARow - 1;
+    const least = refusals < 1 ? 0 : Math.min(4 ** (refusals - 1), PRODUCER_EPOCH_MAX);
+    const epoch = producerEpoch(Math.max(identity.producerEpoch, least));
+    this.#identity = { producerId: identity.producerId, producerEpoch: epoch };
     this.#nextSequence = nextSequence;
   }
 

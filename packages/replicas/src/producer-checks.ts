@@ -91,6 +91,9 @@ export class ProducerChecks {
     if (decision.kind !== 'new' && decision.kind !== 'resumed') return;
     const shortage = log.producers.refusal(header);
     if (shortage !== undefined) {
+      // The SDK and the relay then change their id or epoch, unless the batch may be in the log.
+      if (!isKafkaClient(kind) && !header.isTransactional && log.producers.mayRepeatShed(header))
+        throw new ApiError('UNKNOWN_PRODUCER_ID', `${name}: ${shortage}`);
       this.expectRetry(partition, leaderEpoch, header, kind);
       // Use NOT_ENOUGH_REPLICAS because all Kafka clients retry it, and know nothing was written.
       const code = isKafkaClient(kind) ? 'NOT_ENOUGH_REPLICAS' : 'THROTTLED';

@@ -68,6 +68,7 @@ export type LogProducers = Pick<
   | 'knows'
   | 'isAdmitted'
   | 'refusal'
+  | 'mayRepeatShed'
   | 'size'
   | 'history'
   | 'ages'
@@ -240,10 +241,17 @@ export class ProducerState implements BudgetMember {
     const { producerId } = batch;
     if (producerId === NO_PRODUCER_ID || !hasSequence(batch) || this.#entries.has(producerId))
       return undefined;
-    const shed = this.#youngShed;
-    if (shed !== undefined && mayRepeat(shed, batch))
-      return `the broker's memory budget for idempotent producers has overflowed, so it cannot tell whether this batch is a repeat; use a new producer, or give the brokers a larger heap`;
+    if (this.mayRepeatShed(batch))
+      return `the broker's memory budget for idempotent producers has overflowed, so it cannot tell whether this batch is a repeat; it needs a new producer id or epoch, and the brokers a larger heap`;
     return this.#limits?.budget.refusal(this);
+  }
+
+  /** Whether the batch may repeat one of a producer that was shed. Waiting does not help its producer. */
+  mayRepeatShed(batch: ProducerBatchHeader): boolean {
+    const { producerId } = batch;
+    if (this.#entries.has(producerId) || isLastingId(producerId)) return false;
+    const shed = this.#youngShed;
+    return shed !== undefined && mayRepeat(shed, batch);
   }
 
   *forgettable(): Generator<ProducerEntry, undefined> {
