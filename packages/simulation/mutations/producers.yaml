@@ -234,9 +234,8 @@
   edits:
     - file: log/src/producers/producer-state.ts
       right: |-
-        if (shed !== undefined && mayRepeat(shed, batch))
-          return `the broker's memory budget for idempotent producers has overflowed, so it cannot tell whether this batch is a repeat; use a new producer, or give the brokers a larger heap`;
-      wrong: ''
+        return shed !== undefined && mayRepeat(shed, batch);
+      wrong: return false;
   caughtBy: { scenario: producer-budget, seed: 1 }
   says: 'I4: a repeat'
 
@@ -267,8 +266,8 @@
   edits:
     - file: client/src/producer/id-writer.ts
       right: |-
-        if (id === '' && key !== undefined && keyHashes.has(murmur2(key))) break;
-      wrong: ''
+        return key !== null && this.#keys.has(keyHash(key));
+      wrong: return false;
   caughtBy: { scenario: record-ids, seed: 1 }
   says: reordered
 

@@ -78,9 +78,9 @@ export class HealthCheck {
 
   #writers(): PartHealth[] {
     const byTopic = new Map<string, HealthProblem[]>();
-    for (const wait of [...this.#deps.producers.awake].flatMap((each) => each.waits())) {
+    for (const wait of this.#deps.producers.waits()) {
       const problems = byTopic.get(wait.topic) ?? [];
-      problems.push({ cause: 'unavailable', ...wait });
+      problems.push(wait);
       byTopic.set(wait.topic, problems);
     }
     return [...byTopic].map(([topic, problems]) =>

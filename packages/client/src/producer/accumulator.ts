@@ -2,9 +2,9 @@
  * Collects a producer's records in batches, one open batch per partition. The partition's writer sends a batch
  * when it is full or its linger time is over.
  *
- * States of a record: *waiting* (its topic is being looked up, or the buffer is full), *buffered* (in a
- * batch), *settled* (its promise is settled, or its batch was reported to onDelivery). Waiting records keep
- * the order of the calls. While one waits for memory, later ones queue behind it.
+ * States of a record: *waiting* (its topic is being looked up, or its partition has no room in the buffer),
+ * *buffered* (in a batch), *settled* (its promise is settled, or its batch was reported to onDelivery). Its deadline
+ * counts from the call, through all states. `WaitingRoom` keeps the order, and `BufferSpace` decides who has room.
  */
 import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -13,22 +13,26 @@ import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { PartitionView, TopicView, ViewChange } from '@relevo/client-connection/cluster-view';
 import type { Connections } from '@relevo/client-connection/connections';
-import { RelevoError, callError, closedError } from '@relevo/client-connection/errors';
+import { RelevoError, closedError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import { bounded, deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { CloseDeadline } from '../close-deadline.ts';
 import type { Figures } from '../figures.ts';
+import type { HealthProblem } from '../health/health.ts';
 import { registryOf } from '../schemas/registry.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { BufferPool } from './buffer-pool.ts';
+import { BufferSpace } from './buffer-space.ts';
+import type { BufferUsage } from './buffer-space.ts';
+import { CoarseClock } from './coarse-clock.ts';
 import { IdWriter } from './id-writer.ts';
 import { IdentitySource } from './identity.ts';
 import { Linger } from './linger.ts';
 import { StickyPartition, checkForwarded, keyedPartition, namedPartition } from './partitioner.ts';
 import { PartitionWriter, batchCapacity, grownBatchBytes } from './partition-writer.ts';
 import type { TransactionalIdentity, WriterContext } from './partition-writer.ts';
-import { checkedRecord, roughSize } from './prepared-record.ts';
+import { checkedRecord, roughSize, withOwnBytes } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
@@ -36,7 +40,7 @@ import type { Share } from './share.ts';
 import { StallReport } from './stall-report.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
 import { WaitingRoom } from './waiting-room.ts';
-import type { WaitingRecord } from './waiting-room.ts';
+import type { Obstacle, RecordFilter, WaitingRecord } from './waiting-room.ts';
 
 export interface AccumulatorDeps {
   readonly ports: ClientPorts;
@@ -63,13 +67,17 @@ export interface AccumulatorOptions {
   readonly transactional?: TransactionalIdentity;
 }
 
+/** Something that records of a topic wait for. `forMs` counts from their latest progress. */
+export type WriterWait = HealthProblem & { readonly topic: string; readonly forMs: number };
+
 interface TopicState {
   view: TopicView;
+  readonly usage: BufferUsage['topic'];
   readonly sticky: StickyPartition;
   readonly writers: (PartitionWriter | undefined)[];
 }
 
-/** `enqueue` throws BUFFER_FULL if the pending records would exceed this multiple of `bufferBytes`. */
+/** `enqueue` throws BUFFER_FULL for a topic that has waiting records, if all pending records would exceed this multiple of `bufferBytes`. */
 const OVERFULL_FACTOR = 2;
 
 export class Accumulator {
@@ -86,17 +94,13 @@ export class Accumulator {
   readonly #channels = new Map<string, ProduceChannel>();
   /** Writers with unsettled batches. */
   readonly #active = new Set<PartitionWriter>();
-  /** The partitions that have unsettled records with ids. All their new records go to the `IdWriter`. */
+  /** The partitions that have unsettled records with ids. */
   readonly #idWriters = new Map<PartitionWriter, IdWriter>();
   readonly #stalls: StallReport;
-  /** The partition writers that got records while the buffer was full. They send without lingering. */
-  readonly #grown = new Set<PartitionWriter>();
-  #wasShort = false;
+  readonly #space: BufferSpace;
   #isInArray = false;
-  #bufferedBytes = 0;
   #flushing = 0;
-  #drained: Deferred<void> | undefined;
-  #expiryTimer: TimerHandle | undefined;
+  #expiry: { readonly timer: TimerHandle; readonly atMs: number } | undefined;
   #closed = false;
   readonly #abort = new AbortController();
   /** Removes the metadata listeners. It is undefined while the accumulator is inactive (see `rest`). */
@@ -113,6 +117,7 @@ export class Accumulator {
     this.#linger = new Linger(ports, this.#settings.lingerMs, this.#settings.isLingerAdaptive);
     const needsId = settings.idempotent && transactional === undefined;
     this.#identity = needsId ? this.#newIdentity() : undefined;
+    this.#space = new BufferSpace(settings.bufferBytes);
     this.#waiting = this.#newWaitingRoom();
     this.#context = this.#newContext(transactional);
   }
@@ -126,27 +131,26 @@ export class Accumulator {
   }
 
   /** For health checks: how long the pending records of each partition or topic have been waiting, and why. */
-  waits(): { topic: string; partition?: number; forMs: number; message: string }[] {
+  waits(): WriterWait[] {
     const nowMs = this.#ports.clock.monotonicMs();
-    return [
-      ...[...this.#active].map(({ topic, partition, name, waitingSinceMs, whyLate }) => ({
-        topic,
-        partition,
-        forMs: nowMs - waitingSinceMs,
-        message: `${name}: ${whyLate}`,
-      })),
-      ...[...this.#idWriters].map(([{ topic, partition }, { waitingSinceMs, whyLate }]) => ({
-        topic,
-        partition,
-        forMs: nowMs - waitingSinceMs,
-        message: whyLate,
-      })),
-      ...this.#waiting.firstOfTopics().map(({ record: { topic }, deadlineMs }) => ({
-        topic,
-        forMs: nowMs - (deadlineMs - this.#settings.deliveryTimeoutMs),
-        message: 'the topic or its schema cannot be looked up',
-      })),
-    ];
+    const waits: WriterWait[] = [];
+    const cause = 'unavailable';
+    for (const { topic, partition, name, waitingSinceMs, whyLate } of this.#active) {
+      const message = `${name}: ${whyLate}`;
+      waits.push({ cause, topic, partition, forMs: nowMs - waitingSinceMs, message });
+    }
+    for (const [{ topic, partition }, { waitingSinceMs, whyLate }] of this.#idWriters)
+      waits.push({ cause, topic, partition, forMs: nowMs - waitingSinceMs, message: whyLate });
+    for (const { obstacle, deadlineMs } of this.#waiting.obstacles()) {
+      const { topic, writer } = obstacle;
+      const idsWrittenMs = writer && this.#idWriters.get(writer)?.waitingSinceMs;
+      const calledMs = deadlineMs - this.#settings.deliveryTimeoutMs;
+      const movedMs = Math.max(calledMs, writer?.writtenMs ?? calledMs, idsWrittenMs ?? calledMs);
+      const wait = { topic, forMs: nowMs - movedMs, message: this.#whyWaiting(obstacle) };
+      if (writer === undefined) waits.push({ ...wait, cause });
+      else waits.push({ ...wait, cause: 'buffer-full', partition: writer.partition });
+    }
+    return waits;
   }
 
   unsent(): UnsentRecords[] {
@@ -160,14 +164,18 @@ export class Accumulator {
 
   /** Size of the unsettled records in the buffer, in bytes. */
   get bufferedBytes(): number {
-    return this.#bufferedBytes;
+    return this.#space.usedBytes;
   }
 
-  /** Resolves when the buffer has room for `enqueue` again. */
-  async drained(): Promise<void> {
-    if (!this.isFull()) return;
-    this.#drained ??= deferred();
-    await this.#drained.promise;
+  /** Whether records of this topic are waiting to enter the buffer. */
+  hasWaiting(topic: string): boolean {
+    return this.#waiting.has(topic);
+  }
+
+  /** Resolves when the selected records that are waiting to enter the buffer have done so, or have failed. */
+  async drained(filter: RecordFilter): Promise<void> {
+    if (this.#waiting.bytes > 0)
+      await new Promise<void>((go) => this.#waiting.onceGone(filter, go));
   }
 
   /** Sends all records now, and waits for their outcomes. `share` limits the wait to one producer's records. */
@@ -220,7 +228,6 @@ export class Accumulator {
     this.reset(closedProducer);
     await Promise.all([...this.#channels.values()].map((channel) => channel.close(timeoutMs)));
     this.#channels.clear();
-    this.#drained?.resolve();
     this.#deps.producers?.onRested(this);
   }
 
@@ -229,11 +236,9 @@ export class Accumulator {
     const isFlushed = timeoutMs > 0 && (await this.#isFlushedWithin(timeoutMs, share));
     share.close();
     if (isFlushed) return;
-    this.#waiting.withdraw(share, closedProducer(false));
+    this.#waiting.refuseAll(closedProducer(false), { share });
     for (const writer of [...this.#idWriters.values()]) writer.failAll(closedProducer, share);
     for (const writer of [...this.#active]) writer.withdraw(share, closedProducer);
-    this.#waiting.admit();
-    this.#onWaitingMoved();
   }
 
   #isFlushedWithin(timeoutMs: number, share: Share | undefined): Promise<boolean> {
@@ -258,8 +263,8 @@ export class Accumulator {
     this.#stopListening?.();
     this.#linger.rest();
     this.#stalls.rest();
-    this.#expiryTimer?.cancel();
-    this.#stopListening = this.#expiryTimer = undefined;
+    this.#expiry?.timer.cancel();
+    this.#stopListening = this.#expiry = undefined;
   }
 
   #wake(): void {
@@ -309,56 +314,64 @@ export class Accumulator {
     }
     this.#metadata.checkNotFailed();
     if (this.#stopListening === undefined) this.#wake();
-    if (handle === undefined) this.#checkOverfull(record);
-    else handle.timestamp = record.timestamp;
+    if (handle !== undefined) handle.timestamp = record.timestamp;
     const topic = this.#waiting.tryComplete(record) ? this.#topics.get(record.topic) : undefined;
-    if (topic !== undefined && !this.#mustWaitForMemory(record, handle)) {
-      this.#place(topic, record, handle);
+    const writer = topic && this.#writerOf(topic, record);
+    if (writer !== undefined && !this.#waiting.mustWait(writer, record)) {
+      this.#place(writer, record, handle, undefined);
       return;
     }
-    const deadlineMs = this.#ports.clock.monotonicMs() + this.#settings.deliveryTimeoutMs;
+    if (handle === undefined) this.#checkOverfull(record);
+    const deadlineMs = this.#newDeadlineMs();
     this.#expireAt(deadlineMs);
-    if (topic === undefined) {
-      // Request the producer id now, in parallel with the lookup of the topic.
-      this.#identity?.get(undefined);
-      this.#waiting.waitForTopic(record, handle, deadlineMs);
-      return;
-    }
-    this.#waiting.waitForMemory(record, handle, deadlineMs);
-    this.#onWaitingMoved();
+    // Request the producer id now, in parallel with the lookup of the topic.
+    if (writer === undefined) this.#identity?.get(undefined);
+    const kept = handle === undefined ? withOwnBytes(record) : record;
+    this.#waiting.add({ record: kept, handle, deadlineMs }, writer);
   }
 
-  #mustWaitForMemory(record: PreparedRecord, handle: SendHandle | undefined): boolean {
-    if (this.#waiting.isShortOfMemory) return true;
-    return handle !== undefined && !this.#hasRoom(roughSize(record));
+  #newDeadlineMs(): number {
+    return this.#ports.clock.monotonicMs() + this.#settings.deliveryTimeoutMs;
   }
 
-  /** A record larger than the whole buffer is accepted when the buffer is empty. */
-  #hasRoom(size: number): boolean {
-    return this.#bufferedBytes === 0 || this.#bufferedBytes + size <= this.#settings.bufferBytes;
-  }
-
-  #place(topic: TopicState, record: PreparedRecord, handle: SendHandle | undefined): void {
-    const { key, value, headers, timestamp } = record;
+  #writerOf(topic: TopicState, record: PreparedRecord): PartitionWriter {
     const partition = choosePartition(topic, record);
-    if (record.isForwarded === true) checkForwarded(topic.view, key, partition, this.#ports.logger);
-    const writer = topic.writers[partition] ?? this.#newWriter(topic, partition);
-    if (record.id !== undefined || (this.#idWriters.size > 0 && this.#idWriters.has(writer))) {
-      checkedRecord(record, undefined, this.#settings.maxRecordBytes);
-      const deadlineMs = this.#ports.clock.monotonicMs() + this.#settings.deliveryTimeoutMs;
-      (this.#idWriters.get(writer) ?? this.#newIdWriter(writer)).add(record, handle, deadlineMs);
-      topic.sticky.sealed(partition, roughSize(record));
-      this.#expireAt(deadlineMs);
+    if (record.isForwarded === true)
+      checkForwarded(topic.view, record.key, partition, this.#ports.logger);
+    return topic.writers[partition] ?? this.#newWriter(topic, partition);
+  }
+
+  #needsIdWriter(writer: PartitionWriter, { id, key }: PreparedRecord): boolean {
+    if (id !== undefined) return true;
+    return this.#idWriters.size > 0 && this.#idWriters.get(writer)?.holds(key) === true;
+  }
+
+  /** Hands a record to its writer. `deadlineMs` is undefined unless the record has waited. */
+  #place(
+    writer: PartitionWriter,
+    record: PreparedRecord,
+    handle: SendHandle | undefined,
+    deadlineMs: number | undefined,
+  ): void {
+    if (!this.#needsIdWriter(writer, record)) {
+      this.#linger.recordAdded();
+      writer.append(record, handle, deadlineMs);
       return;
     }
-    this.#linger.recordAdded();
-    this.#bufferedBytes += writer.append(key, value, headers, timestamp, handle);
-    if (this.#waiting.isShortOfMemory) this.#grown.add(writer);
+    checkedRecord(record, undefined, this.#settings.maxRecordBytes);
+    const endMs = deadlineMs ?? this.#newDeadlineMs();
+    (this.#idWriters.get(writer) ?? this.#newIdWriter(writer)).add(record, handle, endMs);
+    this.#countUnbatched(writer, record);
+    this.#expireAt(endMs);
+  }
+
+  /** Counts a record that enters no batch now, so that records without a key still change their partition. */
+  #countUnbatched({ topic, partition }: PartitionWriter, record: PreparedRecord): void {
+    this.#topics.get(topic)?.sticky.sealed(partition, roughSize(record));
   }
 
   #newWriter(topic: TopicState, partition: number): PartitionWriter {
-    const { name, topicId } = topic.view;
-    const writer = new PartitionWriter(name, topicId, partition, this.#context);
+    const writer = new PartitionWriter(topic, partition, this.#context);
     while (topic.writers.length <= partition) topic.writers.push(undefined);
     topic.writers[partition] = writer;
     return writer;
@@ -369,7 +382,6 @@ export class Accumulator {
       ...this.#context,
       connections: this.#deps.connections,
       busyPartitions: () => this.#idWriters.size,
-      onBuffered: (bytes) => (this.#bufferedBytes += bytes),
       onEmpty: () => this.#idWriters.delete(writer),
     });
     this.#idWriters.set(writer, idWriter);
@@ -379,17 +391,6 @@ export class Accumulator {
   /** The writers that have unsettled records. */
   #writers(): (PartitionWriter | IdWriter)[] {
     return [...this.#active, ...this.#idWriters.values()];
-  }
-
-  #placeWaiting(waiting: WaitingRecord): void {
-    const { record, handle } = waiting;
-    const topic = this.#topics.get(record.topic);
-    try {
-      if (topic === undefined) throw this.#metadata.unknownTopic(record.topic);
-      this.#place(topic, record, handle);
-    } catch (error) {
-      this.#refuse(waiting, callError('sending a record', error));
-    }
   }
 
   #refuse(waiting: WaitingRecord, error: RelevoError): void {
@@ -406,68 +407,58 @@ export class Accumulator {
 
   // ------------------------------------------------------------------------------- memory and deadlines
 
-  #heldBytes(): number {
-    return this.#bufferedBytes + this.#waiting.bytes;
-  }
-
-  isFull(): boolean {
-    return (
-      !this.#closed && (this.#heldBytes() >= this.#settings.bufferBytes || this.#waiting.bytes > 0)
-    );
-  }
-
   #checkOverfull(record: PreparedRecord): void {
     const { bufferBytes } = this.#settings;
-    if (this.#heldBytes() + roughSize(record) <= bufferBytes * OVERFULL_FACTOR) return;
+    const pendingBytes = this.#space.usedBytes + this.#waiting.bytes;
+    if (pendingBytes + roughSize(record) <= bufferBytes * OVERFULL_FACTOR) return;
+    // A caller that has awaited `drained` is not to blame for the records of other topics.
+    if (!this.#waiting.has(record.topic)) return;
     throw new RelevoError(
       'BUFFER_FULL',
-      `${this.#heldBytes()} bytes are buffered, but bufferBytes is ${bufferBytes}; when enqueue ` +
+      `${pendingBytes} bytes are buffered, but bufferBytes is ${bufferBytes}; when enqueue ` +
         'returns false, await drained() before you enqueue more',
     );
-  }
-
-  /** Sends open batches early if records are waiting for buffer space. Otherwise it may resolve `drained()`. */
-  #onWaitingMoved(): void {
-    const isShort = this.#waiting.isShortOfMemory;
-    const writers = isShort && !this.#wasShort ? this.#active : this.#grown;
-    this.#wasShort = isShort;
-    if (isShort) for (const writer of [...writers]) writer.drain();
-    else this.#tellDrained();
-    this.#grown.clear();
-  }
-
-  #tellDrained(): void {
-    if (this.#drained === undefined || this.isFull()) return;
-    this.#drained.resolve();
-    this.#drained = undefined;
   }
 
   #drainAll(): void {
     for (const writer of [...this.#active]) writer.drain();
   }
 
-  #expireAt(deadlineMs: number): void {
-    if (this.#expiryTimer !== undefined || this.#closed || deadlineMs === Infinity) return;
-    const waitMs = Math.max(1, deadlineMs - this.#ports.clock.monotonicMs());
-    this.#expiryTimer = this.#ports.timers.after(waitMs, () => {
-      this.#expiryTimer = undefined;
-      const nowMs = this.#ports.clock.monotonicMs();
-      let earliest = this.#waiting.expire(nowMs, (waiting) => this.#notSentError(waiting));
+  #expireAt(atMs: number): void {
+    if (atMs >= (this.#expiry?.atMs ?? Infinity) || this.#closed) return;
+    const { clock, timers } = this.#ports;
+    this.#expiry?.timer.cancel();
+    const timer = timers.after(Math.max(1, atMs - clock.monotonicMs()), () => {
+      this.#expiry = undefined;
+      const nowMs = clock.monotonicMs();
+      let earliest = this.#waiting.expire(nowMs, (obstacle) => this.#notSentError(obstacle));
       for (const writer of this.#writers()) earliest = Math.min(earliest, writer.expire(nowMs));
       this.#expireAt(earliest);
     });
+    this.#expiry = { timer, atMs };
   }
 
-  #notSentError(waiting: WaitingRecord): RelevoError {
-    const { deliveryTimeoutMs, bufferBytes } = this.#settings;
-    const reason =
-      waiting.waitsFor === 'topic'
-        ? `${this.#topics.has(waiting.record.topic) ? 'a schema' : 'the topic'} could not be looked up`
-        : `the buffer (${bufferBytes} bytes) was full${this.whyLate()}`;
+  #notSentError(obstacle: Obstacle): RelevoError {
     return new RelevoError(
       'DELIVERY_TIMED_OUT',
-      `a record for topic "${waiting.record.topic}" could not be sent within ${deliveryTimeoutMs} ms and was ` +
-        `dropped: ${reason}`,
+      `a record for topic "${obstacle.topic}" could not be sent within ${this.#settings.deliveryTimeoutMs} ms and was ` +
+        `dropped: ${this.#whyWaiting(obstacle)}`,
+      { cause: obstacle.lastError },
+    );
+  }
+
+  #whyWaiting({ topic, writer, lastError }: Obstacle): string {
+    if (writer === undefined) {
+      const what = this.#topics.has(topic) ? 'a schema' : 'the topic';
+      return `${what} could not be looked up${lastError ? ` (${lastError.message})` : ''}`;
+    }
+    const ownBytes = writer.usage.bytes + writer.idUsage.bytes;
+    const own = writer.isIdle
+      ? this.#idWriters.get(writer)?.whyLate
+      : `${writer.name}: ${writer.whyLate}`;
+    return (
+      `${writer.name} has no more room in the buffer: it holds ${ownBytes} bytes, all partitions hold ` +
+      `${this.#space.usedBytes}, and bufferBytes is ${this.#settings.bufferBytes}${own ? `; ${own}` : this.whyLate()}`
     );
   }
 
@@ -482,7 +473,7 @@ export class Accumulator {
   /** Resolves when all records accepted so far have succeeded or failed. `share` limits this to one producer. */
   #settledOf(share: Share | undefined): Deferred<void> {
     const all = deferred<void>();
-    this.#waiting.onceGone(share, () => {
+    this.#waiting.onceGone({ share }, () => {
       let left = 1;
       const settled = (): void => {
         if (--left === 0) all.resolve();
@@ -532,6 +523,8 @@ export class Accumulator {
     writers: TopicState['writers'],
     error: (outcomeUnknown: boolean) => RelevoError,
   ): void {
+    if (this.#waiting.bytes > 0)
+      this.#waiting.refuseAll(error(false), { writers: new Set(writers.filter(Boolean)) });
     for (const writer of writers) {
       if (writer === undefined) continue;
       this.#stalls.forget(writer);
@@ -540,12 +533,10 @@ export class Accumulator {
     }
   }
 
-  #onSettled(writer: PartitionWriter, sizeInBytes: number): void {
-    this.#bufferedBytes -= sizeInBytes;
+  #onSettled(writer: PartitionWriter): void {
     if (writer.isIdle) this.#active.delete(writer);
     this.#tellIfIdle();
-    if (this.#waiting.isShortOfMemory) this.#waiting.admit();
-    else this.#tellDrained();
+    this.#waiting.admit();
   }
 
   #deliver(delivery: Delivery): void {
@@ -562,13 +553,15 @@ export class Accumulator {
 
   #onIdentityFailed(error: RelevoError): void {
     this.#ports.logger.warn('could not get a producer id', { error: error.message });
+    // The other partitions still have the former id, and go on.
+    const affected = [...this.#active].filter(({ needsIdentity }) => needsIdentity);
     if (error.retriable) {
-      for (const writer of this.#active) writer.noteError(error);
+      for (const writer of affected) writer.noteError(error);
       // Try to send the pending batches, which requests a producer id again.
       this.#drainAll();
       return;
     }
-    for (const writer of [...this.#active]) {
+    for (const writer of affected) {
       writer.failAll(
         (outcomeUnknown) =>
           new RelevoError(error.code, error.message, { cause: error, outcomeUnknown }),
@@ -590,19 +583,32 @@ export class Accumulator {
   #newWaitingRoom(): WaitingRoom {
     const timeoutMs = this.#settings.deliveryTimeoutMs;
     const { signal } = this.#abort;
-    return new WaitingRoom(registryOf(this.#deps), {
+    return new WaitingRoom(registryOf(this.#deps), this.#space, {
       lookUp: (topic) => this.#metadata.waitForTopic(topic, { timeoutMs, signal }),
       onFound: (topic, view) => {
         if (this.#topics.has(topic)) return;
         // Prefer the current metadata: the topic may have been re-created during the lookup.
         const latest = this.#metadata.view.topic(topic) ?? view;
-        const sticky = new StickyPartition(this.#ports, this.#settings.batchBytes);
-        if (!this.#closed) this.#topics.set(topic, { view: latest, sticky, writers: [] });
+        const writers: TopicState['writers'] = [];
+        const isStalled = (partition: number): boolean => writers[partition]?.isStalled === true;
+        const sticky = new StickyPartition(this.#ports, this.#settings.batchBytes, isStalled);
+        const state = { view: latest, usage: { bytes: 0 }, sticky, writers };
+        if (!this.#closed) this.#topics.set(topic, state);
       },
-      hasRoom: (waiting) => waiting.handle === undefined || this.#hasRoom(waiting.size),
-      place: (waiting) => this.#placeWaiting(waiting),
+      writerOf: (record) => {
+        const topic = this.#topics.get(record.topic);
+        if (topic === undefined) throw this.#metadata.unknownTopic(record.topic);
+        return this.#writerOf(topic, record);
+      },
+      needsIdWriter: (writer, record) => this.#needsIdWriter(writer, record),
+      onQueued: (writer, record) => this.#countUnbatched(writer, record),
+      place: (writer, { record, handle, deadlineMs }) =>
+        this.#place(writer, record, handle, deadlineMs),
       refuse: (waiting, error) => this.#refuse(waiting, error),
-      onMoved: () => this.#onWaitingMoved(),
+      onShort: (writers) => {
+        if (this.#space.isFull) this.#drainAll();
+        else for (const writer of writers) writer.drain();
+      },
     });
   }
 
@@ -623,6 +629,8 @@ export class Accumulator {
       transactionalId: transactional?.transactionalId,
       deliver: (delivery) => this.#deliver(delivery),
       pool: this.#newPool(),
+      space: this.#space,
+      coarseClock: new CoarseClock(this.#ports.clock, 'monotonicMs'),
       channel: (address) => {
         const known = this.#channels.get(address);
         if (known !== undefined) return known;
@@ -634,7 +642,7 @@ export class Accumulator {
         this.#channels.set(address, channel);
         return channel;
       },
-      isHurried: () => this.#flushing > 0 || this.#waiting.isShortOfMemory,
+      isHurried: (writer) => this.#flushing > 0 || this.#waiting.waitsFor(writer),
       isInArray: () => this.#isInArray,
       onOpened: (writer, batch) => {
         this.#active.add(writer);
@@ -648,7 +656,7 @@ export class Accumulator {
       },
       onWritten: (writer) => this.#stalls.written(writer),
       onFailed: (error) => this.#identity?.noteFailure(error),
-      onSettled: (writer, sizeInBytes) => this.#onSettled(writer, sizeInBytes),
+      onSettled: (writer) => this.#onSettled(writer),
     };
   }
 }

@@ -1,4 +1,4 @@
-/** A wall clock that is read only once for a burst of records: reading it costs as much as encoding one. */
+/** A clock that is read only once for a burst of records: reading it costs as much as encoding one. */
 import type { Clock } from '@relevo/base/ports';
 
 /** How many times the cached time is used before the clock is read again. */
@@ -6,22 +6,24 @@ const USES_MAX = 64;
 
 export class CoarseClock {
   readonly #clock: Clock;
+  readonly #kind: 'wallMs' | 'monotonicMs';
   #nowMs = 0;
   #usesLeft = 0;
   #isFresh = false;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, kind: 'wallMs' | 'monotonicMs' = 'wallMs') {
     this.#clock = clock;
+    this.#kind = kind;
   }
 
-  wallMs(): number {
+  nowMs(): number {
     if (this.#usesLeft === 0) this.#read();
     this.#usesLeft--;
     return this.#nowMs;
   }
 
   #read(): void {
-    this.#nowMs = this.#clock.wallMs();
+    this.#nowMs = this.#clock[this.#kind]();
     this.#usesLeft = USES_MAX;
     if (this.#isFresh) return;
     this.#isFresh = true;

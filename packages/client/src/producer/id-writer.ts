@@ -1,12 +1,10 @@
 /**
  * Sends one partition's records that have ids, with `Produce.SendOnce`. Records without an id
- * travel on another stream, in the batches of the `PartitionWriter`. To keep the order of a key
- * across the two, all of the partition's records queue here while one with an id is unsettled.
- * They leave in rounds:
+ * travel on another stream, in the batches of the `PartitionWriter`. A key keeps its order across the two:
  *
- *     batch the records without an id ──> wait for all batches ──> send the records with an id
- *
- * So a round ends before a record without an id whose key already occurs in it with an id.
+ *   - Records with ids leave in rounds. A round first waits for the partition's earlier batches.
+ *   - A record without an id is held here while an earlier one with its key and an id is unsettled.
+ *     So are the key's records after it. Records with other keys, or with none, are not.
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
@@ -15,7 +13,6 @@ import { RpcError } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
 import type { FieldInput } from '@relevo/record/batch-builder';
-import { murmur2 } from '@relevo/record/murmur2';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import type { RecordWithId, SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Connections } from '@relevo/client-connection/connections';
@@ -23,6 +20,7 @@ import { RelevoError, brokerError, callError, isRetriable } from '@relevo/client
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type { PartitionWriter, WriterContext } from './partition-writer.ts';
+import { keyHash } from './partitioner.ts';
 import { roughSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
@@ -47,6 +45,8 @@ interface Entry {
   /** The record as it goes to the broker. Its `id` is empty if it has none. */
   readonly record: RecordWithId & { readonly timestampMs: number };
   readonly handle: SendHandle | undefined;
+  readonly keyOrder: KeyOrder | undefined;
+  isHeld: boolean;
   readonly bytes: number;
   readonly deadlineMs: number;
   readonly listeners: (() => void)[];
@@ -55,12 +55,19 @@ interface Entry {
   onSettled(listener: () => void): void;
 }
 
+/** The unsettled records of one key. */
+interface KeyOrder {
+  readonly hash: number;
+  /** How many records with ids are queued for a round, or in one. */
+  sending: number;
+  /** The records after those, from the first one without an id. */
+  readonly held: Fifo<Entry>;
+}
+
 interface IdWriterContext extends WriterContext {
   readonly connections: Connections;
   /** The number of the producer's partitions that have unsettled records with ids. */
   busyPartitions(): number;
-  /** Called with the bytes by which the producer's buffer has grown. */
-  onBuffered(bytes: number): void;
   /** Called when the last record has left. The writer must not be used again. */
   onEmpty(): void;
 }
@@ -68,27 +75,43 @@ interface IdWriterContext extends WriterContext {
 export class IdWriter {
   /** The records that are neither settled nor in a batch, oldest first. */
   readonly #entries = new Set<Entry>();
+  /** The records with ids that the next rounds take. */
   readonly #queue = new Fifo<Entry>();
+  readonly #keys = new Map<number, KeyOrder>();
+  /** The keys whose last record that was being sent has just been settled. */
+  readonly #freedKeys = new Set<KeyOrder>();
   readonly #writer: PartitionWriter;
   readonly #context: IdWriterContext;
   readonly #emptied = new AbortController();
   #lastError: RelevoError | undefined;
+  #writtenMs = -Infinity;
+  #state: 'idle' | 'waitsForBatches' | 'sending' = 'idle';
 
   constructor(writer: PartitionWriter, context: IdWriterContext) {
     this.#writer = writer;
     this.#context = context;
-    context.ports.timers.soon(() => void this.#run());
   }
 
   /** A message for the user that says why the records are delayed. */
   get whyLate(): string {
-    return this.#lastError?.message ?? `${this.#writer.name}: ${this.#writer.whyLate}`;
+    const { name, whyLate } = this.#writer;
+    if (this.#state === 'waitsForBatches') return `${name}: ${whyLate}`;
+    return (
+      this.#lastError?.message ??
+      `${name}: no broker has answered for a record with an id; check that the controllers have a quorum`
+    );
   }
 
-  /** When the oldest record was added, in monotonic ms. */
+  /** Since when the records have been waiting without an acknowledgement, in monotonic ms. */
   get waitingSinceMs(): number {
     const [oldest] = this.#entries;
-    return (oldest?.deadlineMs ?? Infinity) - this.#context.settings.deliveryTimeoutMs;
+    const calledMs = (oldest?.deadlineMs ?? Infinity) - this.#context.settings.deliveryTimeoutMs;
+    return Math.max(calledMs, this.#writtenMs);
+  }
+
+  /** Whether a record with this key must be added here, to keep its order. */
+  holds(key: FieldInput): boolean {
+    return key !== null && this.#keys.has(keyHash(key));
   }
 
   /** The unsettled records, for `flush` to wait for as it does for batches. */
@@ -119,25 +142,40 @@ export class IdWriter {
     for (const { key, value } of record.headers) bytes += key.length + (value?.length ?? 0);
     const listeners: Entry['listeners'] = [];
     const onSettled: Entry['onSettled'] = (listener) => void listeners.push(listener);
-    const entry = { record, handle, bytes, deadlineMs, listeners, onSettled, attempts: 0 };
+    const keyOrder = record.key && this.#orderOf(keyHash(record.key));
+    const isHeld = keyOrder !== undefined && (record.id === '' || keyOrder.held.size > 0);
+    const entry = {
+      record,
+      handle,
+      keyOrder,
+      isHeld,
+      bytes,
+      deadlineMs,
+      listeners,
+      onSettled,
+      attempts: 0,
+    };
     this.#entries.add(entry);
-    this.#queue.push(entry);
+    if (isHeld) keyOrder.held.push(entry);
+    else this.#enqueue(entry);
     handle?.share?.add(entry, bytes);
-    this.#context.onBuffered(bytes);
+    this.#context.space.add(this.#writer.idUsage, bytes);
   }
 
   /** Fails the records that are past their deadline; returns the next deadline. */
   expire(nowMs: number): number {
     const message = `not acknowledged within ${this.#context.settings.deliveryTimeoutMs} ms: ${this.whyLate}`;
     for (const entry of this.#entries) {
-      if (entry.deadlineMs > nowMs) return entry.deadlineMs;
+      if (entry.deadlineMs > nowMs) break;
       const more = { outcomeUnknown: entry.attempts > 0, cause: this.#lastError };
       const advice = more.outcomeUnknown
         ? 'it is safe to send the record again with the same id'
         : 'the record was not sent';
       this.#fail(entry, new RelevoError('DELIVERY_TIMED_OUT', `${message}; ${advice}`, more));
     }
-    return Infinity;
+    this.#releaseHeld();
+    const [oldest] = this.#entries;
+    return oldest?.deadlineMs ?? Infinity;
   }
 
   /** Fails all records. `share` limits this to one producer's records. */
@@ -145,37 +183,68 @@ export class IdWriter {
     for (const entry of [...this.#entries])
       if (share === undefined || entry.handle?.share === share)
         this.#fail(entry, error(entry.attempts > 0));
+    this.#releaseHeld();
+  }
+
+  #orderOf(hash: number): KeyOrder {
+    const order = this.#keys.get(hash) ?? { hash, sending: 0, held: new Fifo() };
+    this.#keys.set(hash, order);
+    return order;
+  }
+
+  #enqueue(entry: Entry): void {
+    entry.isHeld = false;
+    if (entry.keyOrder !== undefined) entry.keyOrder.sending++;
+    this.#queue.push(entry);
+    if (this.#state !== 'idle') return;
+    this.#state = 'sending';
+    this.#context.ports.timers.soon(() => void this.#run());
+  }
+
+  /** Passes on the held records of the keys whose records with ids are settled. */
+  #releaseHeld(): void {
+    if (this.#freedKeys.size === 0) return;
+    for (const order of this.#freedKeys) {
+      this.#freedKeys.delete(order);
+      const { held } = order;
+      for (let entry = held.peek(); entry !== undefined; entry = held.peek()) {
+        const isUnsettled = this.#entries.has(entry);
+        if (isUnsettled && entry.record.id === '' && order.sending > 0) break;
+        held.shift();
+        if (!isUnsettled) continue;
+        if (entry.record.id === '') this.#batch(entry);
+        else this.#enqueue(entry);
+      }
+      if (order.sending === 0) this.#keys.delete(order.hash);
+    }
   }
 
   async #run(): Promise<void> {
     while (this.#queue.size > 0) {
       const round = this.#nextRound();
+      if (round.length === 0) continue;
       const batches = this.#writer.batches();
       for (const batch of batches) this.#writer.makeDue(batch);
-      if (round.length === 0) continue;
+      this.#state = 'waitsForBatches';
       await Promise.all(batches.map((batch) => new Promise<void>((done) => batch.onSettled(done))));
+      this.#state = 'sending';
       await this.#send(round);
+      this.#releaseHeld();
     }
+    this.#state = 'idle';
   }
 
-  /** Takes a round of records from the queue. Batches those without an id, and returns the others. */
   #nextRound(): Entry[] {
     const round: Entry[] = [];
-    const keyHashes = new Set<number>();
     // The partitions share the limit of one call. With thousands of ids in flight, the calls would
     // time out, and their retries would add to the brokers' work.
     const lengthMax = Math.max(1, SEND_ONCE_RECORDS_MAX / this.#context.busyPartitions());
     let bytes = 0;
     for (let entry = this.#queue.peek(); entry !== undefined; entry = this.#queue.peek()) {
-      const { id, key } = entry.record;
-      if (id === '' && key !== undefined && keyHashes.has(murmur2(key))) break;
       bytes += entry.bytes;
       if (round.length >= lengthMax || (round.length > 0 && bytes > ROUND_BYTES_MAX)) break;
       this.#queue.shift();
-      if (!this.#entries.has(entry)) continue;
-      if (id === '') this.#batch(entry);
-      else round.push(entry);
-      if (id !== '' && key !== undefined) keyHashes.add(murmur2(key));
+      if (this.#entries.has(entry)) round.push(entry);
     }
     return round;
   }
@@ -183,11 +252,15 @@ export class IdWriter {
   #batch(entry: Entry): void {
     const { key = null, value = null, headers, timestampMs } = entry.record;
     const pairs = headers.map((header) => [header.key, header.value ?? null] as const);
-    this.#context.onBuffered(this.#writer.append(key, value, pairs, timestampMs, entry.handle));
+    const fields = { key, value, headers: pairs, timestamp: timestampMs };
+    this.#writer.append(fields, entry.handle, entry.deadlineMs);
     // A flush that waits for the record must now wait for its batch.
     const batch = this.#writer.batches().at(-1);
     if (batch) for (const listener of entry.listeners.splice(0)) batch.onSettled(listener);
     this.#remove(entry);
+    // The record has waited long enough. Those that are released with it still join its batch.
+    if (batch?.due === false) this.#context.ports.timers.soon(() => this.#writer.makeDue(batch));
+    if (batch) batch.due = true;
   }
 
   /** Repeats the call until each record is settled, which `expire` does at the latest. */
@@ -231,7 +304,8 @@ export class IdWriter {
     const { topic, name } = this.#writer;
     if (receipt === undefined) return this.#refuse(entry, brokerError(name, error, message));
     const { figures, ports, settings, deliver } = this.#context;
-    const tookMs = ports.clock.monotonicMs() - entry.deadlineMs + settings.deliveryTimeoutMs;
+    this.#writtenMs = ports.clock.monotonicMs();
+    const tookMs = this.#writtenMs - entry.deadlineMs + settings.deliveryTimeoutMs;
     figures.acknowledged(1, entry.bytes - ENTRY_BYTES, tookMs);
     const { partition, offset, leaderEpoch, timestampMs: timestamp, syncedOn, token } = receipt;
     const common = { topic, partition, leaderEpoch, syncedOn, isRepeat };
@@ -263,12 +337,15 @@ export class IdWriter {
 
   #remove(entry: Entry): void {
     this.#entries.delete(entry);
+    const { keyOrder } = entry;
+    if (keyOrder && !entry.isHeld && --keyOrder.sending === 0) this.#freedKeys.add(keyOrder);
+    this.#context.space.add(this.#writer.idUsage, -entry.bytes);
     if (this.#entries.size === 0) {
       this.#emptied.abort();
       this.#context.onEmpty();
     }
     for (const listener of entry.listeners) listener();
-    this.#context.onSettled(this.#writer, entry.bytes);
+    this.#context.onSettled(this.#writer);
   }
 }
 

@@ -17,21 +17,23 @@ import type {
   RecordError,
 } from '@relevo/client-core/partition-producer';
 import { BatchBuilder } from '@relevo/record/batch-builder';
-import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import type { CompressionType } from '@relevo/record/compression';
 import { produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { PartitionView } from '@relevo/client-connection/cluster-view';
+import type { PartitionView, TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError, brokerError, callError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { Figures } from '../figures.ts';
 import type { BufferPool } from './buffer-pool.ts';
+import type { BufferSpace, BufferUsage } from './buffer-space.ts';
+import type { CoarseClock } from './coarse-clock.ts';
 import type { IdentitySource } from './identity.ts';
 import type { BatchAttempt, ChannelUser, ProduceChannel } from './produce-channel.ts';
 import { tooLargeError } from './prepared-record.ts';
 import { ProducerBatch } from './producer-batch.ts';
+import type { PreparedRecord } from './prepared-record.ts';
 import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
 import type { ProducerSettings, UnsentRecords } from './producer-options.ts';
 import type { Share } from './share.ts';
@@ -54,9 +56,12 @@ export interface WriterContext {
   readonly transactionalId: string | undefined;
   readonly deliver: DeliveryHandler;
   readonly pool: BufferPool;
+  readonly space: BufferSpace;
+  /** The monotonic clock, for use with each record. */
+  readonly coarseClock: CoarseClock;
   channel(address: string): ProduceChannel;
-  /** Whether open batches must be sent without waiting for more records. */
-  isHurried(): boolean;
+  /** Whether the open batch must be sent without waiting for more records. */
+  isHurried(writer: PartitionWriter): boolean;
   /** Whether the records now being added come from one `send([...])` call. */
   isInArray(): boolean;
   onOpened(writer: PartitionWriter, batch: ProducerBatch): void;
@@ -66,15 +71,20 @@ export interface WriterContext {
   /** A batch has failed for good. */
   onFailed(error: RelevoError): void;
   /** A batch was settled and its memory is free. */
-  onSettled(writer: PartitionWriter, sizeInBytes: number): void;
+  onSettled(writer: PartitionWriter): void;
 }
 
+type RecordFields = Pick<PreparedRecord, 'key' | 'value' | 'headers' | 'timestamp'>;
 type PendingBatch = Pending<ProducerBatch, ProduceResponse>;
 
 const CAPACITY_MIN = 1024;
 /** Extra bytes in a batch's buffer, so that the last record's overhead does not force the buffer to double. */
 const CAPACITY_SLACK = 64;
 const GROWTH_FACTOR = 4;
+/** After this long without an acknowledgement, records without a key avoid the partition. */
+const STALLED_MS = 1_000;
+/** A batch times out with its oldest record. The deadlines of its records differ by at most this part of the timeout. */
+const DEADLINE_SPREAD = 0.01;
 
 /** What the user can do about an error. */
 const REMEDIES: Partial<Record<RelevoErrorCode, string>> = {
@@ -87,14 +97,6 @@ const REMEDIES: Partial<Record<RelevoErrorCode, string>> = {
   THROTTLED: 'send less at once',
   STORAGE_ERROR: "check the broker's log and its disk",
 };
-
-/** Builds a message for the user that says why a batch is still unacknowledged, and how to fix that. */
-function reasonOf(last: RelevoError | undefined): string {
-  if (last === undefined)
-    return 'the leader did not answer; check whether it is running or overloaded';
-  const remedy = REMEDIES[last.code] ?? 'send again later, or raise deliveryTimeoutMs';
-  return `last error: ${last.code}, ${last.message}; ${remedy}`;
-}
 
 /** Created only once: errors are costly, and a new topic can have thousands of partitions without a leader. */
 const NO_LEADER = new RelevoError('LEADER_NOT_AVAILABLE', 'the partition has no known leader');
@@ -120,8 +122,15 @@ export class PartitionWriter implements ChannelUser {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
+  /** What the partition's batches take of the buffer. */
+  readonly usage: BufferUsage;
+  /** What the partition's `IdWriter` takes. It is counted apart, because that can stall while batches move. */
+  readonly idUsage: BufferUsage;
   readonly #context: WriterContext;
+  #channel: ProduceChannel | undefined;
   #open: ProducerBatch | undefined;
+  /** Whether the first record of the open batch had waited before the batch began. */
+  #hasOpenWaited = false;
   /** Holds the closed batches until they are acknowledged, and decides their sequence numbers and retries. */
   readonly #producer: PartitionProducer<ProducerBatch, ProduceResponse>;
   /** Leader epoch that the in-flight batches were sent with. */
@@ -136,9 +145,15 @@ export class PartitionWriter implements ChannelUser {
   #wasTooLarge = false;
   #closed = false;
 
-  constructor(topic: string, topicId: string, partition: number, context: WriterContext) {
-    this.topic = topic;
-    this.topicId = topicId;
+  constructor(
+    { view, usage }: { readonly view: TopicView; readonly usage: BufferUsage['topic'] },
+    partition: number,
+    context: WriterContext,
+  ) {
+    this.topic = view.name;
+    this.topicId = view.topicId;
+    this.usage = { bytes: 0, topic: usage };
+    this.idUsage = { bytes: 0, topic: usage };
     this.partition = partition;
     this.#context = context;
     this.#producer = new PartitionProducer({
@@ -171,18 +186,43 @@ export class PartitionWriter implements ChannelUser {
     return this.#lastError;
   }
 
+  /** Whether the batches cannot be sent until the producer has an id. */
+  get needsIdentity(): boolean {
+    return this.#producer.needsIdentity;
+  }
+
+  /** When a batch was last acknowledged, in monotonic ms. */
+  get writtenMs(): number {
+    return this.#writtenMs;
+  }
+
   /** Since when this partition has been waiting for an acknowledgement, in monotonic ms. Infinity if it is idle. */
   get waitingSinceMs(): number {
     const oldest = this.#producer.queue[0]?.batch ?? this.#open;
     if (oldest === undefined) return Infinity;
-    return Math.max(oldest.createdMs + this.#context.settings.lingerMs, this.#writtenMs);
+    const { lingerMs, deliveryTimeoutMs } = this.#context.settings;
+    return Math.max(oldest.deadlineMs - deliveryTimeoutMs + lingerMs, this.#writtenMs);
+  }
+
+  /** Whether the pending batches have met an error, or have been unanswered for unusually long. */
+  get isStalled(): boolean {
+    if (this.isIdle) return false;
+    const waitedMs = this.#context.ports.clock.monotonicMs() - this.waitingSinceMs;
+    return this.#lastError !== undefined || waitedMs > STALLED_MS;
   }
 
   /** A message for the user that says why this partition's records are delayed, and how to fix that. */
   get whyLate(): string {
-    return this.#lastError === undefined && this.#producer.needsIdentity
-      ? 'the producer has no id yet; check that the controllers have a quorum'
-      : reasonOf(this.#lastError);
+    const last = this.#lastError;
+    if (last !== undefined) {
+      const remedy = REMEDIES[last.code] ?? 'send again later, or raise deliveryTimeoutMs';
+      return `last error: ${last.code}, ${last.message}; ${remedy}`;
+    }
+    if (this.#producer.needsIdentity)
+      return 'the producer has no id yet; check that the controllers have a quorum';
+    return this.#channel?.isThrottled === true
+      ? 'the leader has paused this client, which exceeds its quota; send less, or raise the quota'
+      : 'the leader did not answer; check whether it is running or overloaded';
   }
 
   /** Remembers a retriable error that delays the batches, such as a failed request for a producer id. */
@@ -204,37 +244,42 @@ export class PartitionWriter implements ChannelUser {
     }));
   }
 
-  /** Adds a record and returns how much memory it added, in bytes. Throws MESSAGE_TOO_LARGE. */
+  /**
+   * Adds a record. `deadlineMs` is that of a record which has waited elsewhere; for a new one it is
+   * undefined. Throws MESSAGE_TOO_LARGE.
+   */
   append(
-    key: FieldInput,
-    value: FieldInput,
-    headers: readonly HeaderInput[],
-    timestampMs: number,
+    { key, value, headers, timestamp }: RecordFields,
     handle: SendHandle | undefined,
-  ): number {
-    const { settings } = this.#context;
+    deadlineMs: number | undefined,
+  ): void {
+    const { settings, space } = this.#context;
     const open = this.#open;
     if (open !== undefined) {
       const before = open.sizeInBytes;
-      if (open.tryAppend(key, value, headers, timestampMs, handle, this.#batchLimit())) {
+      if (
+        this.#sharesDeadline(open, deadlineMs) &&
+        open.tryAppend(key, value, headers, timestamp, handle, this.#batchLimit())
+      ) {
         const added = open.sizeInBytes - before;
         handle?.share?.add(open, added);
-        return added;
+        space.add(this.usage, added);
+        return;
       }
       this.#seal(open);
     }
-    const batch = this.#begin();
+    const batch = this.#begin(deadlineMs);
     const { maxRecordBytes } = settings;
-    if (!batch.tryAppend(key, value, headers, timestampMs, handle, maxRecordBytes)) {
+    if (!batch.tryAppend(key, value, headers, timestamp, handle, maxRecordBytes)) {
       this.drain();
       throw tooLargeError(this.name, maxRecordBytes);
     }
     this.#open = batch;
     handle?.share?.add(batch, batch.sizeInBytes);
+    space.add(this.usage, batch.sizeInBytes);
     this.#context.onOpened(this, batch);
     if (batch.sizeInBytes >= settings.batchBytes) this.#seal(batch);
     if (open !== undefined || this.#open === undefined) this.drain();
-    return batch.sizeInBytes;
   }
 
   /** Ends a batch's linger time, and tries to send it. Returns true if this call has closed the batch for sending. */
@@ -262,7 +307,7 @@ export class PartitionWriter implements ChannelUser {
         this.#retryLater('LEADER_NOT_AVAILABLE', { refresh: view !== undefined });
         return;
       }
-      const channel = this.#context.channel(address);
+      const channel = (this.#channel = this.#context.channel(address));
       if (!channel.accepts(this)) return;
       if (producer.next === undefined && open !== undefined) this.#seal(open);
       if (producer.next?.isPacked !== true) return;
@@ -307,14 +352,14 @@ export class PartitionWriter implements ChannelUser {
   expire(nowMs: number): number {
     if (this.#open !== undefined && this.#open.deadlineMs <= nowMs) this.#seal(this.#open);
     for (;;) {
-      const [oldest] = this.#producer.queue;
-      if (oldest === undefined || oldest.batch.deadlineMs > nowMs) break;
-      this.#giveUp(oldest, this.#timedOut(oldest));
+      // A record that has waited for its key can be older than those of earlier batches.
+      const late = this.#producer.queue.find(({ batch }) => batch.deadlineMs <= nowMs);
+      if (late === undefined) break;
+      this.#giveUp(late, this.#timedOut(late));
       for (const decision of this.#producer.decideAnswered()) this.#follow(decision);
     }
     this.drain();
-    const oldest = this.#producer.queue[0]?.batch ?? this.#open;
-    return oldest?.deadlineMs ?? Infinity;
+    return this.batches().reduce((next, { deadlineMs }) => Math.min(next, deadlineMs), Infinity);
   }
 
   /** Fails all batches and stops sending. */
@@ -349,10 +394,22 @@ export class PartitionWriter implements ChannelUser {
     this.drain();
   }
 
-  #begin(): ProducerBatch {
+  /** Whether a record's deadline is so close to that of a batch that it may fail with the batch. */
+  #sharesDeadline(open: ProducerBatch, deadlineMs: number | undefined): boolean {
+    // Most records join a new batch that still lingers, and need no look at the clock.
+    if (deadlineMs === undefined && !open.due && !this.#hasOpenWaited) return true;
+    const { settings, coarseClock } = this.#context;
+    const spreadMs = settings.deliveryTimeoutMs * DEADLINE_SPREAD;
+    if (deadlineMs !== undefined)
+      return deadlineMs >= open.deadlineMs && deadlineMs - open.deadlineMs <= spreadMs;
+    return coarseClock.nowMs() + settings.deliveryTimeoutMs - open.deadlineMs <= spreadMs;
+  }
+
+  #begin(givenDeadlineMs: number | undefined): ProducerBatch {
     const { ports, settings, pool } = this.#context;
     const createdMs = ports.clock.monotonicMs();
-    const deadlineMs = createdMs + settings.deliveryTimeoutMs;
+    const deadlineMs = givenDeadlineMs ?? createdMs + settings.deliveryTimeoutMs;
+    this.#hasOpenWaited = givenDeadlineMs !== undefined;
     const { topic, partition } = this;
     const builder = new BatchBuilder(this.#capacity, (size) => pool.take(size));
     const needsTokens = settings.receiptTokens;
@@ -361,7 +418,7 @@ export class PartitionWriter implements ChannelUser {
 
   #isReady(open: ProducerBatch): boolean {
     const { settings } = this.#context;
-    return open.due || this.#context.isHurried() || open.sizeInBytes >= settings.batchBytes;
+    return open.due || this.#context.isHurried(this) || open.sizeInBytes >= settings.batchBytes;
   }
 
   /**
@@ -487,7 +544,11 @@ export class PartitionWriter implements ChannelUser {
           this.#failEach(pending.batch.remove(indexesOf(errors)), errors, pending.isInDoubt);
         const cause = brokerError(this.name, answer.error, answer.message);
         const more = { cause, outcomeUnknown: pending.isInDoubt };
-        this.#fail(pending, new RelevoError(code, cause.message, more));
+        const doubt =
+          code === 'UNKNOWN_PRODUCER_ID' && pending.isInDoubt
+            ? '; an earlier attempt got no answer, so the records may be in the log; this producer can go on sending'
+            : '';
+        this.#fail(pending, new RelevoError(code, cause.message + doubt, more));
         return;
       }
       case 'restart':
@@ -534,9 +595,7 @@ export class PartitionWriter implements ChannelUser {
       ? `${attempts} ${attempts === 1 ? 'attempt was' : 'attempts were'} not acknowledged, so the records may be in the log${advice}`
       : 'the records were not written and will not be';
     const cause = this.#lastError;
-    const message =
-      `${this.name}: not acknowledged within ${deliveryTimeoutMs} ms; ${outcome}; ` +
-      `${reasonOf(cause)}`;
+    const message = `${this.name}: not acknowledged within ${deliveryTimeoutMs} ms; ${outcome}; ${this.whyLate}`;
     return new RelevoError('DELIVERY_TIMED_OUT', message, { outcomeUnknown: isInDoubt, cause });
   }
 
@@ -551,7 +610,7 @@ export class PartitionWriter implements ChannelUser {
     const isOurs = attempts === 1 && settings.acks !== 0;
     if (batch.bytes !== undefined && isOurs) pool.give(batch.bytes);
     batch.succeed(answer, deliver, tokens);
-    this.#context.onSettled(this, batch.sizeInBytes);
+    this.#free(batch);
   }
 
   #giveUp(pending: PendingBatch, error: RelevoError): void {
@@ -563,7 +622,12 @@ export class PartitionWriter implements ChannelUser {
     this.#context.figures.recordsFailed += batch.recordCount;
     this.#context.onFailed(error);
     batch.fail(error, this.#context.deliver);
-    this.#context.onSettled(this, batch.sizeInBytes);
+    this.#free(batch);
+  }
+
+  #free(batch: ProducerBatch): void {
+    this.#context.space.add(this.usage, -batch.sizeInBytes);
+    this.#context.onSettled(this);
   }
 }
 

@@ -14,6 +14,8 @@ export interface PartitionChoice {
 
 /** How many random partitions are tried to find one with a leader. */
 const PROBES = 8;
+/** How many partitions after a stalled one are tried in its place. */
+const STALLED_SKIPS_MAX = 64;
 
 /**
  * Returns the record's explicit partition, or the one that the user's partitioner picks, or
@@ -32,11 +34,11 @@ export function namedPartition(
 }
 
 /** Murmur2 of the key's bytes. */
-export function keyedPartition(key: Uint8Array | string, partitionCount: number): number {
-  const hash =
-    typeof key === 'string' ? (murmur2OfAscii(key) ?? murmur2(utf8Encode(key))) : murmur2(key);
-  return partitionForHash(hash, partitionCount);
-}
+export const keyHash = (key: Uint8Array | string): number =>
+  typeof key === 'string' ? (murmur2OfAscii(key) ?? murmur2(utf8Encode(key))) : murmur2(key);
+
+export const keyedPartition = (key: Uint8Array | string, partitionCount: number): number =>
+  partitionForHash(keyHash(key), partitionCount);
 
 const warnedTopics = new WeakSet<TopicView>();
 
@@ -65,16 +67,23 @@ export const STICKY_MAX_MS = 100;
  * smaller ones). Then another one is chosen at random, preferably with a leader (KIP-480, KIP-794). This
  * gives few full batches instead of many small ones, and a slow broker does not get more records than
  * others. With little traffic the partition changes after a time limit, so that all partitions get records.
+ * A stalled partition is left out, if another one is not stalled.
  */
 export class StickyPartition {
   readonly #random: Random;
   readonly #clock: Clock;
   readonly #batchBytes: number;
+  readonly #isStalled: (partition: number) => boolean;
   #current = -1;
   #sinceMs = 0;
   #bytes = 0;
 
-  constructor(ports: { readonly random: Random; readonly clock: Clock }, batchBytes: number) {
+  constructor(
+    ports: { readonly random: Random; readonly clock: Clock },
+    batchBytes: number,
+    isStalled: (partition: number) => boolean = () => false,
+  ) {
+    this.#isStalled = isStalled;
     this.#random = ports.random;
     this.#clock = ports.clock;
     this.#batchBytes = batchBytes;
@@ -97,9 +106,17 @@ export class StickyPartition {
   #choose(topic: TopicView): void {
     this.#bytes = 0;
     this.#sinceMs = this.#clock.monotonicMs();
+    const hasLeader = (at: number): boolean => (topic.partitions[at]?.leader ?? -1) >= 0;
     for (let probe = 0; probe < PROBES; probe++) {
       this.#current = Math.floor(this.#random.float() * topic.partitionCount);
-      if ((topic.partitions[this.#current]?.leader ?? -1) >= 0) return;
+      if (hasLeader(this.#current)) break;
+    }
+    if (!this.#isStalled(this.#current)) return;
+    for (let skips = 1; skips < Math.min(topic.partitionCount, STALLED_SKIPS_MAX); skips++) {
+      const next = (this.#current + skips) % topic.partitionCount;
+      if (!hasLeader(next) || this.#isStalled(next)) continue;
+      this.#current = next;
+      return;
     }
   }
 }

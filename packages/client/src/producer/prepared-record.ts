@@ -74,6 +74,14 @@ const PARTITION_MAX = 2 ** 31 - 1;
 export const roughSize = (record: PreparedRecord): number =>
   (record.key?.length ?? 0) + (record.value?.length ?? 0) + RECORD_OVERHEAD_BYTES;
 
+/** Returns a record with its own copy of the bytes, so that the application may reuse its buffers. */
+export function withOwnBytes(record: PreparedRecord): PreparedRecord {
+  const copy = <Data extends FieldInput>(data: Data): Data | Uint8Array =>
+    data instanceof Uint8Array ? new Uint8Array(data) : data;
+  const headers = record.headers.map(([name, value]): HeaderInput => [name, copy(value)]);
+  return { ...record, key: copy(record.key), value: copy(record.value), headers };
+}
+
 const EMPTY = new BatchBuilder();
 
 /**
@@ -102,14 +110,14 @@ export const tooLargeError = (target: string, maxRecordBytes: number): RelevoErr
   );
 
 export class RecordPreparer<Key, Value> {
-  readonly #clock: Pick<CoarseClock, 'wallMs'>;
+  readonly #clock: Pick<CoarseClock, 'nowMs'>;
   readonly #key: Serializer<Key, unknown>;
   readonly #value: Serializer<Value, unknown>;
   readonly #partitioner: Partitioner<Key, Value> | undefined;
   readonly #tracing: RecordTracing | undefined;
 
   constructor(
-    clock: Pick<CoarseClock, 'wallMs'>,
+    clock: Pick<CoarseClock, 'nowMs'>,
     options: ProducerOptions<Key, Value>,
     tracing?: RecordTracing,
   ) {
@@ -161,7 +169,7 @@ export class RecordPreparer<Key, Value> {
   #named(input: ProducerRecord<Key, Value>): PreparedRecord {
     checkFields(input);
     const { topic, key, value, headers, partition, deliverAt } = input;
-    const timestamp = input.timestamp ?? this.#clock.wallMs();
+    const timestamp = input.timestamp ?? this.#clock.nowMs();
     if (!Number.isInteger(timestamp) || timestamp < 0 || timestamp > TIMESTAMP_MAX_MS) {
       throw new RelevoError(
         'INVALID_ARGUMENT',

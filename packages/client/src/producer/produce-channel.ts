@@ -80,6 +80,11 @@ export class ProduceChannel {
     this.#options = options;
   }
 
+  /** Whether the broker has told this client to pause, because it exceeds a quota. */
+  get isThrottled(): boolean {
+    return this.#ports.clock.monotonicMs() < this.#throttledUntilMs;
+  }
+
   /** Whether a request can be sent now. If not, `onChannelReady` is called later. */
   accepts(user: ChannelUser): boolean {
     if (this.#closed) return false;

@@ -129,11 +129,14 @@ export interface ProducerOptions<Key, Value> {
   readonly batchBytes?: number;
   /** Maximum size of a record including the batch header, like the broker's message.max.bytes, up to 32 MiB. Default: 1 MiB. */
   readonly maxRecordBytes?: number;
-  /** Maximum size of unacknowledged records, in bytes. `send` waits while it is reached. Default: 32 MiB. */
+  /**
+   * The memory for unacknowledged records, in bytes. `send` waits while its partition has no room. The last quarter is
+   * kept for partitions that hold little, so that a stalled one does not stop them. Default: 32 MiB.
+   */
   readonly bufferBytes?: number;
   /** Default: none. */
   readonly compression?: CompressionType;
-  /** Time limit from `send` to the acknowledgement, including retries, ms. Default: 120,000. */
+  /** Time limit from `send` to the acknowledgement, including all waits and retries, ms. Default: 120,000. */
   readonly deliveryTimeoutMs?: number;
   /** How long to wait for a broker's answer before a batch is sent again, ms. Default: 10,000. */
   readonly requestTimeoutMs?: number;

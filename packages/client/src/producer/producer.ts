@@ -10,6 +10,7 @@ import { checkNames, highWaterMarkOf } from '@relevo/client-connection/options';
 import { onAbort } from '@relevo/client-connection/waiting';
 import { declareSchedule } from '../schedules.ts';
 import type { ScheduleOptions } from '../schedules.ts';
+import { isTopic } from '../schemas/topic.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
 import { TransactionCalls } from '../transactions/transaction-calls.ts';
 import type { Transaction, TransactionOptions } from '../transactions/transaction-options.ts';
@@ -77,7 +78,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    * Resolves when the record is written as `acks` requires. Otherwise rejects with a RelevoError; its
    * `outcomeUnknown` says whether the record may still be in the log. Records for one partition are written in
    * the order of the calls, whether or not they are awaited. A record with an `id` keeps its order only among those
-   * with the same key, and can be sent again after any error.
+   * with the same key, and so do the records that wait behind it. It can be sent again after any error.
    *
    * An array of records resolves to their receipts, in the same order. If one of them is invalid, too large or for a
    * partition that does not exist, or if the partitioner fails, none is sent. If some are not acknowledged, because their
@@ -127,7 +128,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
 
   /**
    * Adds a record without a promise; this is faster for bulk writes. The outcome of its batch is reported to
-   * `onDelivery`. If this returns false, the record was added but the buffer is full: `await drained()` before
+   * `onDelivery`. If this returns false, the record was added but its topic must wait: `await drained()` before
    * adding more. Throws BUFFER_FULL if you keep adding instead, and the same errors for invalid records as
    * `send`.
    */
@@ -141,13 +142,19 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
         'enqueue needs the option onDelivery, because failures are only reported there',
       );
     }
-    this.#accumulator.submit(this.#prepare(record), undefined);
-    return !this.#accumulator.isFull();
+    const prepared = this.#prepare(record);
+    this.#accumulator.submit(prepared, undefined);
+    return !this.#accumulator.hasWaiting(prepared.topic);
   }
 
-  /** Resolves when the buffer has room for `enqueue` again. */
-  drained(): Promise<void> {
-    return this.#share?.isClosed === true ? Promise.resolve() : this.#accumulator.drained();
+  /**
+   * Resolves when the buffer has room for `enqueue` again: it has taken this producer's records that were waiting.
+   * With `topic`, it waits only for the records of that topic, so that a stalled topic does not hold up the caller.
+   */
+  async drained(options: { readonly topic?: string | Topic } = {}): Promise<void> {
+    const given = options?.topic;
+    const topic = isTopic(given) ? given.name : given;
+    await this.#accumulator.drained({ share: this.#share, topic });
   }
 
   /**

@@ -9,12 +9,13 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { Accumulator } from './accumulator.ts';
-import type { AccumulatorDeps, AccumulatorEvents } from './accumulator.ts';
+import type { AccumulatorDeps, AccumulatorEvents, WriterWait } from './accumulator.ts';
 import { DEFAULT_SETTINGS } from './producer-options.ts';
 import type { UnsentRecords } from './producer-options.ts';
 
 interface Transactions {
   close(timeoutMs?: number): Promise<void>;
+  waits(): readonly WriterWait[];
 }
 
 const IDLE_MS = 10_000;
@@ -80,6 +81,11 @@ export class Producers implements AccumulatorEvents {
   onRested(accumulator: Accumulator): void {
     this.#awake.delete(accumulator);
     this.#idleSinceMs.delete(accumulator);
+  }
+
+  /** For health checks: what the pending records and the running transactions wait for. */
+  waits(): WriterWait[] {
+    return [...this.#awake, ...new Set(this.#running.values())].flatMap((each) => each.waits());
   }
 
   unsent(): UnsentRecords[] {

@@ -5,7 +5,7 @@ import type { ProducerRecord, Receipt } from './producer-options.ts';
 
 interface Sender<Key, Value> {
   send(record: ProducerRecord<Key, Value>): Promise<Receipt>;
-  drained(): Promise<void>;
+  drained(options: { readonly topic: string }): Promise<void>;
 }
 
 /** Creates a `Writable` that produces records. It finishes once all are acknowledged; a failure destroys it. */
@@ -28,7 +28,7 @@ export function recordStream<Key, Value>(
         (error: RelevoError) => stream.destroy(error),
       );
       // Without this wait, the records would pile up in the producer instead of slowing down the source.
-      void producer.drained().finally(done);
+      void producer.drained({ topic: record?.topic }).finally(done);
     },
     final: (done) => {
       finish = done;

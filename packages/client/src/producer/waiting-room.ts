@@ -1,12 +1,21 @@
 /**
- * Records that cannot be added to a batch yet, because their topic or schema is being looked up, or the buffer is full.
- * They keep their order: first they wait in the queue of their topic, then in the queue for memory.
+ * Records that cannot be handed to a writer yet. A record passes up to three queues, and skips
+ * each that is empty and has no reason to hold it:
+ *
+ *     its topic's queue          the topic or a schema is being looked up
+ *     its partition's queue      the partition has no room in the buffer
+ *     the partition's id queue   its records with ids have no room; later ones with their keys follow
+ *
+ * So a record waits only behind records whose order it must keep.
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { Registry } from '../schemas/registry.ts';
 import type { Topic } from '../schemas/topic.ts';
+import type { BufferSpace } from './buffer-space.ts';
+import type { PartitionWriter } from './partition-writer.ts';
+import { keyHash } from './partitioner.ts';
 import { roughSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
@@ -16,44 +25,77 @@ export interface WaitingRecord {
   readonly record: PreparedRecord;
   /** Settles the promise of `send`. It is undefined for records from `enqueue`, which have no promise. */
   readonly handle: SendHandle | undefined;
-  readonly size: number;
   /** When the record's delivery timeout expires, in ms on the monotonic clock. */
   readonly deadlineMs: number;
-  readonly waitsFor: 'topic' | 'memory';
+}
+
+/** What the records of one queue wait for. */
+export interface Obstacle {
+  readonly topic: string;
+  /** The partition that has no room in the buffer. Undefined during a lookup. */
+  readonly writer: PartitionWriter | undefined;
+  /** Why the latest attempt to register a schema has failed. */
+  readonly lastError: RelevoError | undefined;
+}
+
+/** Selects the records of one producer, of one topic, or both. */
+export interface RecordFilter {
+  readonly share?: Share | undefined;
+  readonly topic?: string | undefined;
 }
 
 export interface WaitingRoomEvents {
   /** Gets a topic's metadata. Rejects with a RelevoError if the topic does not exist. */
   lookUp(topic: string): Promise<TopicView>;
   onFound(topic: string, view: TopicView): void;
-  /** Whether there is memory for the record now. */
-  hasRoom(waiting: WaitingRecord): boolean;
-  place(waiting: WaitingRecord): void;
+  /** Called when a record starts to wait for room in a partition. */
+  onQueued(writer: PartitionWriter, record: PreparedRecord): void;
+  /** Chooses the partition of a record whose topic was found. Throws if there is none. */
+  writerOf(record: PreparedRecord): PartitionWriter;
+  /** Whether the record has an id, or must follow an unsettled record that has one. */
+  needsIdWriter(writer: PartitionWriter, record: PreparedRecord): boolean;
+  /** Hands a record to its writer. Throws if it is too large. */
+  place(writer: PartitionWriter, waiting: WaitingRecord): void;
   refuse(waiting: WaitingRecord, error: RelevoError): void;
-  /** Called when a record has stopped waiting, or has moved to the queue of those that wait for buffer space. */
-  onMoved(): void;
+  /** Called with partitions that wait for room, and so should send their open batches. */
+  onShort(writers: readonly PartitionWriter[]): void;
 }
 
 interface Waiting extends WaitingRecord {
-  waitsFor: 'topic' | 'memory';
-  onGone: (() => void)[] | undefined;
-  /**
-   * The error from registering the record's schema. The send is rejected only when the record
-   * reaches the head of the queue, because `flush` assumes that records leave the queue in order.
-   */
-  failure?: RelevoError | undefined;
+  readonly size: number;
+  /** Counts up in the order of the calls. */
+  readonly serial: number;
+  /** Called when the record leaves its current queue. */
+  onMoved: (() => void)[] | undefined;
+}
+
+interface Queue extends Obstacle {
+  readonly records: Fifo<Waiting>;
+  lastError: RelevoError | undefined;
+}
+
+interface PartitionQueues {
+  readonly all: Queue;
+  readonly ids: Queue;
+  /** For each key hash in `ids`, the serial of the last record that has it. */
+  readonly lastOfKey: Map<number, number>;
 }
 
 export class WaitingRoom {
   readonly #events: WaitingRoomEvents;
   readonly #registry: Registry;
-  readonly #byTopic = new Map<string, Fifo<Waiting>>();
-  readonly #forMemory = new Fifo<Waiting>();
+  readonly #space: BufferSpace;
+  readonly #byTopic = new Map<string, Queue>();
+  readonly #byWriter = new Map<PartitionWriter, PartitionQueues>();
+  /** The number of waiting records of each topic and each producer that has any. */
+  readonly #counts = new Map<string | Share, number>();
   #bytes = 0;
-  #admitting = false;
+  #serial = 0;
+  #admitting: 'no' | 'yes' | 'again' = 'no';
 
-  constructor(registry: Registry, events: WaitingRoomEvents) {
+  constructor(registry: Registry, space: BufferSpace, events: WaitingRoomEvents) {
     this.#registry = registry;
+    this.#space = space;
     this.#events = events;
   }
 
@@ -62,8 +104,14 @@ export class WaitingRoom {
     return this.#bytes;
   }
 
-  get isShortOfMemory(): boolean {
-    return this.#forMemory.size > 0;
+  /** Whether any record of this topic or producer is waiting. */
+  has(owner: string | Share): boolean {
+    return this.#bytes > 0 && this.#counts.has(owner);
+  }
+
+  /** Whether records wait for room that this partition's batches take. */
+  waitsFor(writer: PartitionWriter): boolean {
+    return this.#byWriter.size > 0 && (this.#space.isFull || this.#byWriter.has(writer));
   }
 
   /**
@@ -75,167 +123,278 @@ export class WaitingRoom {
     return record.definition === undefined || this.#registry.writeIds(record, record.definition);
   }
 
-  waitForTopic(record: PreparedRecord, handle: SendHandle | undefined, deadlineMs: number): void {
-    const queue = this.#byTopic.get(record.topic) ?? this.#lookUp(record.topic);
-    queue.push(this.#enter(record, handle, deadlineMs, 'topic'));
+  /** Whether a new record for this partition must wait for room in the buffer. */
+  mustWait(writer: PartitionWriter, record: PreparedRecord): boolean {
+    const queues = this.#byWriter.size > 0 ? this.#byWriter.get(writer) : undefined;
+    if (queues !== undefined && queues.all.records.size > 0) return true;
+    return this.#blockedIn(writer, queues, record) !== undefined;
   }
 
-  waitForMemory(record: PreparedRecord, handle: SendHandle | undefined, deadlineMs: number): void {
-    this.#forMemory.push(this.#enter(record, handle, deadlineMs, 'memory'));
+  /** Queues a record: for room in the buffer if its partition is given, and otherwise for the lookup of its topic. */
+  add({ record, handle, deadlineMs }: WaitingRecord, writer: PartitionWriter | undefined): void {
+    const [size, serial] = [roughSize(record), ++this.#serial];
+    const waiting = { record, handle, deadlineMs, size, serial, onMoved: undefined };
+    this.#count(waiting, 1);
+    if (writer !== undefined) this.#waitForRoom(writer, waiting);
+    else (this.#byTopic.get(record.topic) ?? this.#newLookup(record.topic)).records.push(waiting);
   }
 
-  /** Moves waiting records into batches, in order, while the producer's buffer has room. */
+  /** Hands waiting records to their writers, as far as the buffer has room for them. */
   admit(): void {
-    // Guard against re-entry: adding a record to a batch can free memory, which calls `admit`
-    // again.
-    if (this.#admitting || this.#forMemory.size === 0) return;
-    this.#admitting = true;
-    for (;;) {
-      const head = this.#forMemory.peek();
-      if (head === undefined || !this.#events.hasRoom(head)) break;
-      this.#forMemory.shift();
-      this.#leave(head);
-      if (head.failure === undefined) this.#events.place(head);
-      else this.#events.refuse(head, head.failure);
-      tellGone(head);
+    if (this.#byWriter.size === 0) return;
+    // Handing over a record can free memory, which calls `admit` again.
+    const isNested = this.#admitting !== 'no';
+    this.#admitting = 'again';
+    if (isNested) return;
+    while (this.#admitting === 'again') {
+      this.#admitting = 'yes';
+      const served: PartitionWriter[] = [];
+      for (const [writer, queues] of this.#byWriter) {
+        const hasMoved = this.#advance(writer, queues);
+        const isEmpty = queues.all.records.size + queues.ids.records.size === 0;
+        if (hasMoved || isEmpty) this.#byWriter.delete(writer);
+        if (!hasMoved || isEmpty) continue;
+        // A partition that was served goes to the back, so that all take turns.
+        this.#byWriter.set(writer, queues);
+        served.push(writer);
+      }
+      if (this.#byWriter.size > 0) this.#events.onShort(served);
     }
-    this.#admitting = false;
-    this.#events.onMoved();
+    this.#admitting = 'no';
   }
 
   /** Rejects the records that are past their deadline; returns the next deadline. */
-  expire(nowMs: number, reason: (waiting: WaitingRecord) => RelevoError): number {
-    let earliest = Infinity;
+  expire(nowMs: number, reason: (obstacle: Obstacle) => RelevoError): number {
     for (const queue of this.#queues()) {
-      for (;;) {
-        const head = queue.peek();
-        if (head === undefined) break;
-        if (head.deadlineMs > nowMs) {
-          earliest = Math.min(earliest, head.deadlineMs);
-          break;
-        }
-        queue.shift();
-        this.#refuse(head, reason(head));
+      let error: RelevoError | undefined;
+      while ((queue.records.peek()?.deadlineMs ?? Infinity) <= nowMs) {
+        const waiting = queue.records.shift();
+        if (waiting !== undefined) this.#refuse(waiting, (error ??= reason(queue)));
       }
     }
-    this.#events.onMoved();
-    return earliest;
+    this.admit();
+    return this.obstacles().reduce((next, { deadlineMs }) => Math.min(next, deadlineMs), Infinity);
   }
 
-  refuseAll(error: RelevoError): void {
-    for (const waiting of this.#queues().flatMap((queue) => queue.clear()))
-      this.#refuse(waiting, error);
-  }
-
-  /** Rejects the waiting records of one producer. */
-  withdraw(share: Share, error: RelevoError): void {
-    for (const queue of this.#queues()) {
-      for (const waiting of queue.clear()) {
-        if (waiting.handle?.share !== share) {
-          queue.push(waiting);
-          continue;
-        }
-        // A flush waits through a callback on the last queued record. If that is the record being
-        // removed, move the callback to the record before it.
-        const before = queue.last();
-        if (before && waiting.onGone) (before.onGone ??= []).push(...waiting.onGone.splice(0));
-        this.#refuse(waiting, error);
+  /** Rejects the waiting records. `share` and `writers` limit this to one producer or some partitions. */
+  refuseAll(
+    error: RelevoError,
+    { share, writers }: { readonly share?: Share; readonly writers?: ReadonlySet<unknown> } = {},
+  ): void {
+    const refused: Waiting[] = [];
+    for (const { writer, records } of this.#queues()) {
+      if (writers?.has(writer) === false) continue;
+      for (const waiting of records.clear()) {
+        if (share === undefined || waiting.handle?.share === share) refused.push(waiting);
+        else records.push(waiting);
       }
     }
+    for (const waiting of refused) this.#refuse(waiting, error);
+    this.admit();
   }
 
   records(): readonly WaitingRecord[] {
-    return this.#queues().flatMap((queue) => queue.toArray());
+    return this.#queues().flatMap(({ records }) => records.toArray());
   }
 
-  /** The oldest record of each topic that is being looked up. */
-  firstOfTopics(): readonly WaitingRecord[] {
-    return [...this.#byTopic.values()].flatMap((queue) => queue.peek() ?? []);
+  /** What each queue that has records waits for, with the deadline of its oldest one. */
+  obstacles(): { readonly obstacle: Obstacle; readonly deadlineMs: number }[] {
+    return this.#queues().flatMap((obstacle) => {
+      const oldest = obstacle.records.peek();
+      return oldest === undefined ? [] : { obstacle, deadlineMs: oldest.deadlineMs };
+    });
   }
 
-  /** Calls `run` once all records now waiting are in a batch or have failed. `share` limits this to one producer. */
-  onceGone(share: Share | undefined, run: () => void): void {
-    const lasts = this.#queues().flatMap(
-      (queue) =>
-        queue.findLast(({ handle }) => share === undefined || handle?.share === share) ?? [],
-    );
-    let left = lasts.length;
-    if (left === 0) run();
-    for (const last of lasts) {
-      last.onGone ??= [];
-      last.onGone.push(() => {
-        if (--left === 0) run();
-      });
+  /** Calls `run` once the selected records that are waiting now have reached their writers, or failed. */
+  onceGone(filter: RecordFilter, run: () => void, lastSerial: number = this.#serial): void {
+    const { share, topic } = filter;
+    const mayWait = (share === undefined || this.has(share)) && (!topic || this.has(topic));
+    const isSelected = ({ serial, handle }: Waiting): boolean =>
+      serial <= lastSerial && (share === undefined || handle?.share === share);
+    for (const queue of mayWait ? this.#queues() : []) {
+      if (topic !== undefined && queue.topic !== topic) continue;
+      if ((queue.records.peek()?.serial ?? Infinity) > lastSerial) continue;
+      const last = queue.records.findLast(isSelected);
+      if (last === undefined) continue;
+      (last.onMoved ??= []).push(() => this.onceGone(filter, run, lastSerial));
+      return;
+    }
+    run();
+  }
+
+  #queues(): Queue[] {
+    const forRoom = [...this.#byWriter.values()].flatMap(({ ids, all }) => [ids, all]);
+    return [...forRoom, ...this.#byTopic.values()];
+  }
+
+  #count({ record, handle, size }: Waiting, change: 1 | -1): void {
+    this.#bytes += change * size;
+    for (const owner of [record.topic, handle?.share]) {
+      if (owner === undefined) continue;
+      const count = (this.#counts.get(owner) ?? 0) + change;
+      if (count === 0) this.#counts.delete(owner);
+      else this.#counts.set(owner, count);
     }
   }
 
-  #queues(): Fifo<Waiting>[] {
-    return [this.#forMemory, ...this.#byTopic.values()];
-  }
-
-  #enter(
-    record: PreparedRecord,
-    handle: SendHandle | undefined,
-    deadlineMs: number,
-    waitsFor: 'topic' | 'memory',
-  ): Waiting {
-    const size = roughSize(record);
-    this.#bytes += size;
-    return { record, handle, size, deadlineMs, waitsFor, onGone: undefined };
-  }
-
-  #leave(waiting: Waiting): void {
-    this.#bytes -= waiting.size;
+  #place(writer: PartitionWriter, waiting: Waiting): void {
+    this.#count(waiting, -1);
+    try {
+      this.#events.place(writer, waiting);
+    } catch (error) {
+      this.#events.refuse(waiting, callError('sending a record', error));
+    }
+    tellMoved(waiting);
   }
 
   #refuse(waiting: Waiting, error: RelevoError): void {
-    this.#leave(waiting);
+    this.#count(waiting, -1);
     this.#events.refuse(waiting, error);
-    tellGone(waiting);
+    tellMoved(waiting);
   }
 
-  #lookUp(topic: string): Fifo<Waiting> {
-    const queue = new Fifo<Waiting>();
+  // ------------------------------------------------------------------------------ room in the buffer
+
+  /** Returns the queue in which a record that is next for its partition must wait, if any. */
+  #blockedIn(
+    writer: PartitionWriter,
+    queues: PartitionQueues | undefined,
+    record: PreparedRecord,
+  ): 'all' | 'ids' | undefined {
+    const needsIdWriter = this.#events.needsIdWriter(writer, record);
+    if (queues !== undefined && queues.ids.records.size > 0) {
+      const { key } = record;
+      if (needsIdWriter || (key !== null && queues.lastOfKey.has(keyHash(key)))) return 'ids';
+    }
+    if (this.#space.hasRoom(needsIdWriter ? writer.idUsage : writer.usage, roughSize(record)))
+      return undefined;
+    return needsIdWriter ? 'ids' : 'all';
+  }
+
+  #waitForRoom(writer: PartitionWriter, waiting: Waiting): void {
+    this.#events.onQueued(writer, waiting.record);
+    const queues = this.#byWriter.get(writer) ?? {
+      all: newQueue(writer.topic, writer),
+      ids: newQueue(writer.topic, writer),
+      lastOfKey: new Map(),
+    };
+    this.#byWriter.set(writer, queues);
+    const { all } = queues;
+    if (all.records.size === 0 && this.#blockedIn(writer, queues, waiting.record) === 'ids')
+      waitWithIds(queues, waiting);
+    else all.records.push(waiting);
+    tellMoved(waiting);
+    if (all.records.size <= 1) this.#events.onShort([writer]);
+  }
+
+  /** Moves a partition's records on as far as possible. Returns whether any has moved. */
+  #advance(writer: PartitionWriter, queues: PartitionQueues): boolean {
+    const { all, ids, lastOfKey } = queues;
+    let hasMoved = false;
+    for (let head = ids.records.peek(); head !== undefined; head = ids.records.peek()) {
+      if (this.#blockedIn(writer, undefined, head.record) !== undefined) break;
+      ids.records.shift();
+      this.#place(writer, head);
+      hasMoved = true;
+    }
+    const oldestSerial = ids.records.peek()?.serial ?? Infinity;
+    for (const [hash, serial] of lastOfKey) {
+      if (serial >= oldestSerial) break;
+      lastOfKey.delete(hash);
+    }
+    for (let head = all.records.peek(); head !== undefined; head = all.records.peek()) {
+      const blockedIn = this.#blockedIn(writer, queues, head.record);
+      if (blockedIn === 'all') break;
+      all.records.shift();
+      if (blockedIn === undefined) this.#place(writer, head);
+      else waitWithIds(queues, head);
+      hasMoved = true;
+    }
+    return hasMoved;
+  }
+
+  // ----------------------------------------------------------------------------------------- lookups
+
+  #newLookup(topic: string): Queue {
+    const queue = newQueue(topic, undefined);
     this.#byTopic.set(topic, queue);
-    this.#events
-      .lookUp(topic)
-      .then((view) => {
-        this.#events.onFound(topic, view);
-        return this.#release(topic, queue);
-      })
-      .catch((error: unknown) => {
-        this.#byTopic.delete(topic);
-        const failure = callError(`sending to topic "${topic}"`, error);
-        for (const waiting of queue.clear()) this.#refuse(waiting, failure);
-        this.#events.onMoved();
-      });
+    this.#lookUp(queue).catch((error: unknown) => {
+      this.#byTopic.delete(topic);
+      const failure = callError(`sending to topic "${topic}"`, error);
+      for (const waiting of queue.records.clear()) this.#refuse(waiting, failure);
+    });
     return queue;
   }
 
-  /** Gets the schema ids for a topic's waiting records, and moves each to the queue that waits for buffer space. */
-  async #release(topic: string, queue: Fifo<Waiting>): Promise<void> {
+  /** Finds a topic, and releases its records. A lookup that times out is repeated, because later records have time left. */
+  async #lookUp(queue: Queue): Promise<void> {
+    const { topic } = queue;
+    for (;;) {
+      try {
+        this.#events.onFound(topic, await this.#events.lookUp(topic));
+        break;
+      } catch (error) {
+        const isLate = error instanceof RelevoError && error.code === 'TIMED_OUT';
+        if (!isLate || queue.records.size === 0) throw error;
+      }
+    }
+    await this.#release(queue);
+  }
+
+  /** Gets the schema ids for a topic's waiting records, and moves each on to its partition. */
+  async #release(queue: Queue): Promise<void> {
+    const { topic, records } = queue;
     const registry = this.#registry;
     const failures = new Map<Topic, RelevoError>();
-    for (let head = queue.peek(); head !== undefined; head = queue.peek()) {
+    for (let head = records.peek(); head !== undefined; head = records.peek()) {
       const { definition } = head.record;
-      if (definition !== undefined && !registry.writeIds(head.record, definition)) {
-        head.failure = failures.get(definition);
-        if (head.failure === undefined) {
-          this.admit();
-          await registry
-            .register(definition)
-            .catch((error: unknown) => registry.tolerate(error))
-            .catch((error: unknown) => failures.set(definition, unsent(topic, error)));
-          continue;
-        }
+      const isComplete = definition === undefined || registry.writeIds(head.record, definition);
+      const failure = isComplete ? undefined : failures.get(definition);
+      if (!isComplete && failure === undefined) {
+        await registry
+          .register(definition)
+          .catch((error: unknown) => {
+            registry.tolerate(error);
+            queue.lastError = unsent(topic, error);
+          })
+          .catch((error: unknown) => failures.set(definition, unsent(topic, error)));
+        continue;
       }
-      queue.shift();
-      head.waitsFor = 'memory';
-      this.#forMemory.push(head);
+      records.shift();
+      if (failure === undefined) this.#toPartition(head);
+      else this.#refuse(head, failure);
     }
     this.#byTopic.delete(topic);
-    this.admit();
   }
+
+  #toPartition(waiting: Waiting): void {
+    let writer: PartitionWriter;
+    try {
+      writer = this.#events.writerOf(waiting.record);
+    } catch (error) {
+      return this.#refuse(waiting, callError('sending a record', error));
+    }
+    if (this.mustWait(writer, waiting.record)) this.#waitForRoom(writer, waiting);
+    else this.#place(writer, waiting);
+  }
+}
+
+const newQueue = (topic: string, writer: PartitionWriter | undefined): Queue => ({
+  topic,
+  writer,
+  records: new Fifo(),
+  lastError: undefined,
+});
+
+function waitWithIds({ ids, lastOfKey }: PartitionQueues, waiting: Waiting): void {
+  ids.records.push(waiting);
+  if (waiting.record.key !== null) {
+    // The map stays in the order of the queue, so that the keys that have left are at its front.
+    const hash = keyHash(waiting.record.key);
+    lastOfKey.delete(hash);
+    lastOfKey.set(hash, waiting.serial);
+  }
+  tellMoved(waiting);
 }
 
 /** Builds the error for records whose schema registration failed. They were never sent, so the outcome is known. */
@@ -244,6 +403,8 @@ function unsent(topic: string, cause: unknown): RelevoError {
   return new RelevoError(code, message, { cause });
 }
 
-function tellGone(waiting: Waiting): void {
-  for (const listener of waiting.onGone ?? []) listener();
+function tellMoved(waiting: Waiting): void {
+  const listeners = waiting.onMoved;
+  waiting.onMoved = undefined;
+  for (const listener of listeners ?? []) listener();
 }

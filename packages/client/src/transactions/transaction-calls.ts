@@ -2,7 +2,7 @@
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, callError } from '@relevo/client-connection/errors';
 import { GroupConsumer } from '../group/group-consumer.ts';
-import type { AccumulatorDeps } from '../producer/accumulator.ts';
+import type { AccumulatorDeps, WriterWait } from '../producer/accumulator.ts';
 import type { AnyRecord, PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
@@ -56,6 +56,10 @@ export class TransactionCalls<Key, Value> {
 
   get bufferedBytes(): number {
     return this.#transactor?.bufferedBytes ?? 0;
+  }
+
+  waits(): readonly WriterWait[] {
+    return this.#transactor?.waits() ?? [];
   }
 
   /**

@@ -20,6 +20,7 @@ import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
 import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { WriterWait } from '../producer/accumulator.ts';
 import type { ProducerSettings } from '../producer/producer-options.ts';
 import { callCoordinator } from './coordinator-call.ts';
 
@@ -51,6 +52,8 @@ export class TransactionSession {
   #answeredMs = 0;
   #beginning: Promise<ProducerIdentity> | undefined;
   #fenced: RelevoError | undefined;
+  /** The call to the coordinator that is running. */
+  #pending: { readonly what: string; readonly sinceMs: number } | undefined;
 
   constructor(settings: TransactionSettings, deps: LinkDeps) {
     this.transactionalId = settings.transactionalId;
@@ -72,6 +75,13 @@ export class TransactionSession {
   /** Whether the last transaction still needs its commit or abort. */
   get isUnsettled(): boolean {
     return this.#due === 'commit' || this.#due === 'abort';
+  }
+
+  waits(): readonly WriterWait[] {
+    if (this.#pending === undefined) return [];
+    const message = `${this.#pending.what}: its coordinator has not confirmed it; check the brokers that lead ${TRANSACTIONS_TOPIC}`;
+    const forMs = this.#deps.ports.clock.monotonicMs() - this.#pending.sinceMs;
+    return [{ cause: 'unavailable', topic: TRANSACTIONS_TOPIC, forMs, message }];
   }
 
   /** Returns the producer id and epoch for a new transaction, after completing any outstanding commit or abort. */
@@ -139,6 +149,7 @@ export class TransactionSession {
   async #make(call: Call, timeoutMs: number): Promise<RelevoError | undefined> {
     const what = `${VERBS[call]} a transaction of "${this.transactionalId}"`;
     this.#due = call;
+    this.#pending = { what, sinceMs: this.#deps.ports.clock.monotonicMs() };
     try {
       const next = await this.#send(call, { what, timeoutMs });
       this.#identity = {
@@ -152,6 +163,8 @@ export class TransactionSession {
       const error = callError(what, thrown);
       if (error.code !== 'TIMED_OUT') this.#onRefused(call, error);
       return error;
+    } finally {
+      this.#pending = undefined;
     }
   }
 

@@ -11,7 +11,7 @@ import { RelevoError, abortedError, closedError } from '@relevo/client-connectio
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { deferred, isDoneWithin, onAbort } from '@relevo/client-connection/waiting';
 import { Accumulator } from '../producer/accumulator.ts';
-import type { AccumulatorDeps } from '../producer/accumulator.ts';
+import type { AccumulatorDeps, WriterWait } from '../producer/accumulator.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import { sendOffsets } from './send-offsets.ts';
 import type { TransactionOffsets } from './send-offsets.ts';
@@ -84,6 +84,11 @@ export class Transactor {
 
   get bufferedBytes(): number {
     return this.#accumulator.bufferedBytes;
+  }
+
+  /** For health checks: the call that the coordinator has not answered, if any. */
+  waits(): readonly WriterWait[] {
+    return this.#session.waits();
   }
 
   /** Whether the coordinator has yet to confirm the last transaction's commit or abort. */
