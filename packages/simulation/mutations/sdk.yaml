@@ -82,3 +82,36 @@
         if (false) {
   caughtBy: { scenario: drills, profile: earlier-log-start, seed: 4 }
   says: nonmonotonic-poll
+
+- name: stalled-topic-takes-buffer
+  why: A producer's buffer goes to whoever comes first, so a stalled topic takes all of it.
+  edits:
+    - file: client/src/producer/buffer-space.ts
+      right: |-
+        if (this.#usedBytes + bytes <= this.#commonBytes) return true;
+      wrong: |-
+        if (this.#usedBytes > 0) return this.#usedBytes + bytes <= this.#sizeBytes;
+  caughtBy: { scenario: drills, profile: stalled-topic, seed: 1 }
+  says: the healthy topic moves
+
+- name: deadline-restarts-in-batch
+  why: A record that has waited for room in the buffer gets a new delivery timeout in its batch.
+  edits:
+    - file: client/src/producer/accumulator.ts
+      right: |-
+        writer.append(record, handle, deadlineMs);
+      wrong: |-
+        writer.append(record, handle, undefined);
+  caughtBy: { scenario: drills, profile: stalled-topic, seed: 1 }
+  says: each send ends by its deadline
+
+- name: record-id-holds-partition
+  why: An unsettled record with an id holds up the records of all keys of its partition.
+  edits:
+    - file: client/src/producer/partitioner.ts
+      right: |-
+        typeof key === 'string' ? (murmur2OfAscii(key) ?? murmur2(utf8Encode(key))) : murmur2(key);
+      wrong: |-
+        0;
+  caughtBy: { scenario: drills, profile: stuck-record-id, seed: 1 }
+  says: other keys move

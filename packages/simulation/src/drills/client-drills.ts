@@ -15,6 +15,8 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'unaware-leader': { settings: KAFKA_SETTINGS, run: unawareLeader },
   'silent-member': { settings: { 'offsets.topic.num.partitions': '1' }, run: silentMember },
   'lost-answer': { hasOneVoter: true, run: lostAnswer },
+  'stalled-topic': { hasOneVoter: true, run: stalledTopic },
+  'stuck-record-id': { hasOneVoter: true, run: stuckRecordId },
   'early-repeat': { hasOneVoter: true, run: earlyRepeat },
   'short-log-end': { hasOneVoter: true, run: shortLogEnd },
   'deleted-offsets': { hasOneVoter: true, run: deletedOffsets },
@@ -39,6 +41,39 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
     run: cachedTransaction,
   },
 };
+
+/** One topic loses its only replica, and gets more records than the buffer holds. They delay nobody, and fail in time. */
+async function stalledTopic(drill: Drill): Promise<void> {
+  const { world, client } = drill;
+  await drill.createTopic([1]);
+  await client.admin.createTopic({ topic: 'stalled', assignment: [[2]] });
+  await drill.kill(2);
+  const deliveryTimeoutMs = 5_000;
+  const producer = client.producer({ batchBytes: 1024, bufferBytes: 16_384, deliveryTimeoutMs });
+  const value = new Uint8Array(500);
+  const flood = (): Promise<unknown> =>
+    Promise.allSettled(
+      Array.from({ length: 40 }, () => producer.send({ topic: 'stalled', value })),
+    );
+  void flood();
+  await world.sleep(1_000);
+  const failed = world.within('each send ends by its deadline', deliveryTimeoutMs + 500, flood());
+  const healthy = producer.send(Array.from({ length: 5 }, () => ({ topic: TOPIC, value })));
+  await Promise.all([failed, world.within('the healthy topic moves', 2_000, healthy)]);
+}
+
+/** Without a controller, the first record with an id cannot be written. Records with other keys must not wait for it. */
+async function stuckRecordId(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2]);
+  const producer = drill.client.producer();
+  await producer.send({ topic: TOPIC, value: 'gets a producer id' });
+  await drill.kill(0);
+  const stuck = producer.send({ topic: TOPIC, key: 'a', id: 1 });
+  const others = ['b', 'c'].map((key) => producer.send({ topic: TOPIC, key }));
+  await drill.world.within('other keys move', 2_000, Promise.all(others));
+  await drill.boot(0);
+  await drill.within('the record with an id is written', stuck);
+}
 
 /** A read_committed consumer follows one that has just read an open transaction. It must stop before that (T2). */
 async function cachedTransaction(drill: Drill): Promise<void> {
