@@ -2,6 +2,7 @@
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import type {
   Declaration,
+  MissedTicks,
   Owner,
   PendingTick,
   ScheduleId,
@@ -24,9 +25,10 @@ export interface DueTick {
   readonly plannedMs: number;
 }
 
-/** A schedule has a tick to write or, if `waitsUntilMs` is set, has begun to wait for the clock. */
+/** A schedule has a tick to write, unless a field says that it waits for the clock, or has dropped ticks. */
 export interface ScheduleNotice extends ScheduleId {
   readonly waitsUntilMs?: number;
+  readonly missed?: MissedTicks;
 }
 
 export interface ScheduleCalls {

@@ -33,6 +33,7 @@ import {
   dueMs,
   isSameDeclaration,
   keyOf,
+  missedBefore,
   nextWantedMs,
 } from './stored-schedule.ts';
 import type { Declaration, NextTime, StoredSchedule } from './stored-schedule.ts';
@@ -64,7 +65,11 @@ export interface ScheduleShardDeps {
 type Call = RequestOf<ScheduleCalls>;
 type Response = ResponseOf<ScheduleCalls>;
 type ScheduleDecision = Decision<Response, ScheduleNotice>;
-type Result = readonly [response?: Response, records?: CoordinatorRecord[]];
+type Result = readonly [
+  response?: Response,
+  records?: CoordinatorRecord[],
+  notices?: ScheduleNotice[],
+];
 
 export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Adopter {
   readonly #deps: ScheduleShardDeps;
@@ -81,8 +86,8 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
 
   handle(call: Call, to: CallId, now: Now): ScheduleDecision {
     try {
-      const [response, records = []] = this.#decide(call, now);
-      return { records, replies: [{ to, outcome: { response } }], notices: [] };
+      const [response, records = [], notices = []] = this.#decide(call, now);
+      return { records, replies: [{ to, outcome: { response } }], notices };
     } catch (refusal) {
       if (!(refusal instanceof ApiError)) throw refusal;
       return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
@@ -106,7 +111,11 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
       case 'begin':
         if (row !== request.seen)
           throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', 'the schedule has just changed');
-        return [undefined, table.write(key, begun(row, request.tick, this.#deps.nextTime))];
+        return [
+          undefined,
+          table.write(key, begun(row, request.tick, this.#deps.nextTime)),
+          this.#missed(row, request.tick.plannedMs),
+        ];
       case 'finish':
         if (row?.pending?.plannedMs !== request.plannedMs) return [];
         this.#errors.delete(key);
@@ -162,7 +171,18 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
     const reachedMs = Math.max(row.reachedMs, Math.floor(wallMs) - MISSED_AFTER_MS - 1);
     return nextMs === row.nextMs
       ? []
-      : [undefined, this.#table.write(keyOf(row), { ...row, nextMs, reachedMs })];
+      : [
+          undefined,
+          this.#table.write(keyOf(row), { ...row, nextMs, reachedMs }),
+          this.#missed(row, nextMs),
+        ];
+  }
+
+  /** Returns a notice of the ticks that are dropped if the schedule goes on with the one at `nextMs`. */
+  #missed(row: StoredSchedule, nextMs: number): ScheduleNotice[] {
+    if (nextMs <= row.nextMs) return [];
+    const { topicId, name } = row;
+    return [{ topicId, name, missed: missedBefore(row, nextMs, this.#deps.nextTime) }];
   }
 
   list(): ListedSchedule[] {

@@ -4,6 +4,9 @@ import type { Actor } from '@relevo/base/rights';
 import { MISSED_AFTER_MS, timingText } from '@relevo/domain/schedules';
 import type { CatchUp, Timing } from '@relevo/domain/schedules';
 
+/** The missed ticks of a cron expression are counted one by one, so only up to this many. */
+const COUNTED_TICKS_MAX = 100;
+
 /** Returns the first time after `afterMs` at which `timing` ticks. */
 export type NextTime = (timing: Timing, afterMs: number) => number;
 
@@ -108,6 +111,30 @@ export function nextWantedMs(schedule: StoredSchedule, nowMs: number, nextTime: 
     else highMs = middleMs;
   }
   return latestMs;
+}
+
+/** Ticks that a schedule leaves out, because they are too late for its `catchUp`. */
+export interface MissedTicks {
+  /** The planned time of the first of them. */
+  readonly firstMs: number;
+  readonly count: number;
+  /** False if there are more than `count`. */
+  readonly isExact: boolean;
+}
+
+/** Counts the ticks that are dropped if the schedule goes on with the one at `nextMs`. */
+export function missedBefore(
+  schedule: StoredSchedule,
+  nextMs: number,
+  nextTime: NextTime,
+): MissedTicks {
+  const { nextMs: firstMs, timing, earlier } = schedule;
+  if (timing.everyMs !== undefined && earlier.length === 0)
+    return { firstMs, count: Math.ceil((nextMs - firstMs) / timing.everyMs), isExact: true };
+  let [count, tickMs] = [0, firstMs];
+  for (; tickMs < nextMs && count < COUNTED_TICKS_MAX; count++)
+    tickMs = tickAfter(schedule, tickMs, nextTime);
+  return { firstMs, count, isExact: tickMs >= nextMs };
 }
 
 function tickAfter(schedule: StoredSchedule, afterMs: number, nextTime: NextTime): number {

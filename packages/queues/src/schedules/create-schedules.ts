@@ -39,8 +39,11 @@ export function createSchedules(
     names: { feature: 'schedules', key: 'service', replicationSetting },
     newShard: () => (shard = new ScheduleShard(rules)),
     lost: () => (shard = undefined),
-    notify: ({ waitsUntilMs, ...id }) =>
-      waitsUntilMs === undefined ? void writer.writeDue(id) : writer.reportWait(id, waitsUntilMs),
+    notify: ({ waitsUntilMs, missed, ...id }) => {
+      if (missed !== undefined) writer.reportMissed(id, missed);
+      else if (waitsUntilMs !== undefined) writer.reportWait(id, waitsUntilMs);
+      else void writer.writeDue(id);
+    },
   });
   const writer = new TickWriter({ ...deps, coordinator });
   const peers = schedulePeers(coordinator, deps.brokerCalls);

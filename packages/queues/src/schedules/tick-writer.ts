@@ -23,7 +23,11 @@ import type {
   ScheduleNotice,
 } from '@relevo/coordination/schedules/schedule-calls';
 import { keyOf } from '@relevo/coordination/schedules/stored-schedule';
-import type { PendingTick, ScheduleId } from '@relevo/coordination/schedules/stored-schedule';
+import type {
+  MissedTicks,
+  PendingTick,
+  ScheduleId,
+} from '@relevo/coordination/schedules/stored-schedule';
 import { WAITS_FOR_CLOCK } from '@relevo/domain/schedules';
 import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
 import type { LogOffsets } from '@relevo/groups/log-offsets';
@@ -54,6 +58,7 @@ export interface TickWriterDeps extends Pick<Ports, 'clock' | 'logger' | 'metric
 export class TickWriter {
   readonly #deps: TickWriterDeps;
   readonly #written: Counter;
+  readonly #missed: Counter;
   readonly #slots = new Semaphore(WRITES_MAX);
   /** For each topic that has ticks to write, by id: its slots, and the names of those schedules. */
   readonly #busy = new Map<string, { readonly slots: Semaphore; readonly names: Set<string> }>();
@@ -63,6 +68,10 @@ export class TickWriter {
     this.#written = deps.metrics.counter(
       'relevo_schedule_ticks_total',
       'Records that schedules have written',
+    );
+    this.#missed = deps.metrics.counter(
+      'relevo_schedule_missed_ticks_total',
+      'Ticks that schedules have dropped, because they were too late',
     );
   }
 
@@ -93,6 +102,18 @@ export class TickWriter {
       schedule: name,
       waitMs: Math.round(untilMs - clock.wallMs()),
       why: WAITS_FOR_CLOCK,
+    });
+  }
+
+  reportMissed({ topicId, name }: ScheduleId, { firstMs, count, isExact }: MissedTicks): void {
+    const { logger, image } = this.#deps;
+    this.#missed.add(count);
+    logger.warn('a schedule has dropped missed ticks', {
+      topic: image().topicsById.get(uuid(topicId))?.name,
+      schedule: name,
+      ticks: isExact ? count : `more than ${count}`,
+      firstPlannedMs: firstMs,
+      do: "if every tick must run, declare the schedule with catchUp: 'all'",
     });
   }
 

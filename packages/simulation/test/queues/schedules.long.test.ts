@@ -78,6 +78,33 @@ test('a schedule shows no problem once its failed tick is dropped as missed', ()
     expect(await ticksOf(site, 't')).toEqual([]);
   }));
 
+test.each([
+  [{ everyMs: 3_600_000, catchUp: 'none' }, 6, 6],
+  [{ everyMs: 3_600_000, catchUp: 'latest' }, 5, 5],
+  [{ everyMs: undefined, cron: '0 * * * *', catchUp: 'latest' }, 5, 5],
+  [{ everyMs: undefined, cron: '*/2 * * * *', catchUp: 'latest' }, 100, 'more than 100'],
+  [{ everyMs: 3_600_000, catchUp: 'all' }, 0, undefined],
+])('a schedule with %j logs and counts the ticks that it drops', (options, count, ticks) =>
+  staged(NO_STORE, async (site) => {
+    const { cluster, world } = site;
+    await site.create('t', {});
+    const { nextMs } = await declare(site, 't', options);
+    const lines = world.recordLines();
+    for (const id of cluster.ids)
+      cluster.process(id).clock.wallOffsetMs =
+        nextMs + 5.5 * 3_600_000 - WALL_EPOCH_MS - world.nowMs;
+    await world.sleep(7000);
+    const logged = lines.filter(({ event }) => event === 'a schedule has dropped missed ticks');
+    expect(logged.map(({ fields }) => fields)).toMatchObject(
+      ticks === undefined ? [] : [{ topic: 't', schedule: 's', ticks, firstPlannedMs: nextMs }],
+    );
+    const counts = cluster.ids.map(
+      (id) => cluster.process(id).metrics.values.get('relevo_schedule_missed_ticks_total') ?? 0,
+    );
+    expect(Math.max(...counts)).toBe(count);
+  }),
+);
+
 test('changes apply from the next tick, a removed schedule can return, and a new topic inherits none', () =>
   staged(NO_STORE, async (site) => {
     const { admin, world } = site;
