@@ -833,6 +833,62 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: a worker hangs, while one queue has slow jobs, one group waits for a transaction, and one has its own alert
+    interval: 1m
+    input_series:
+      - {
+          series: 'relevo_group_problem_seconds{job="relevo", instance="a", group="mail", cause="hanging"}',
+          values: '30+60x10 stale',
+        }
+      - {
+          series: 'relevo_group_problem_seconds{job="relevo", instance="a", group="videos", cause="hanging"}',
+          values: '120x20',
+        }
+      - {
+          series: 'relevo_group_problem_seconds{job="relevo", instance="a", group="audit", cause="transaction"}',
+          values: '30+60x20',
+        }
+      - {
+          series: 'relevo_group_problem_seconds{job="relevo", instance="a", group="billing", cause="failing"}',
+          values: '30+60x20',
+        }
+      - {
+          series: 'relevo_group_stalled_seconds{job="relevo", instance="a", group="billing", cause="failing"}',
+          values: '60+60x20',
+        }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoReaderStalled", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoReaderStalled", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoReaderStalled", alertstate="firing"}) or vector(0)
+        eval_time: 14m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: one job holds up a queue for a minute, and a later one for long
+    interval: 1m
+    input_series:
+      - {
+          series: 'relevo_share_stalled_seconds{job="relevo", instance="a", group="mail", topic="jobs", partition="0", offset="3", cause="failing"}',
+          values: '5 65 stale',
+        }
+      - {
+          series: 'relevo_share_stalled_seconds{job="relevo", instance="a", group="mail", topic="jobs", partition="0", offset="7", cause="postponed"}',
+          values: '_x2 5+60x8 stale',
+        }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoQueueStalled", alertstate="firing"}) or vector(0)
+        eval_time: 3m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoQueueStalled", alertstate="firing"}) or vector(0)
+        eval_time: 7m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoQueueStalled", alertstate="firing"}) or vector(0)
+        eval_time: 14m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a group is behind for an hour, another one for a moment
     interval: 1m
     input_series:

@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Method } from '@relevo/base/ports';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import {
   GroupAdminService,
   assignedTopic,
@@ -56,6 +57,8 @@ export interface DescribedMember {
   readonly silentMs: number;
   /** Whether the member has lost its connection. Unless it reconnects, it is soon removed from the group. */
   readonly isDisconnected: boolean;
+  /** What the member has last said about its progress. Undefined if it has nothing to report, or is a client that sends no reports. */
+  readonly report?: ReaderReport | undefined;
 }
 
 export interface DescribedGroupPartition extends TopicPartition {

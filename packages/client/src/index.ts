@@ -5,6 +5,7 @@ export type { ClientLogger } from './client-logger.ts';
 export type { ConnectionStatus, StatusListener } from '@relevo/client-connection/connection-status';
 export type { AcknowledgementTimes, ClientMetrics } from './figures.ts';
 export type { StallCause } from '@relevo/base/stall-causes';
+export type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
 export type { Health, HealthOptions, HealthProblem, PartHealth } from './health/health.ts';
 export type { MetricsRegistry } from './metric-family.ts';
 export type { Isolation } from './isolation.ts';
@@ -131,6 +132,7 @@ export type {
   QueueChange,
   QueuePeek,
   QueueRedrive,
+  QueueStall,
   RedrivenJobs,
 } from './queue/queues-admin-types.ts';
 export type { BrokersAdmin, DecommissionOptions, StopCheck } from './brokers-admin.ts';

@@ -52,6 +52,10 @@ export class OpenReaders {
     return all;
   }
 
+  activityOf(reader: Reader): Activity | undefined {
+    return this.#labels.get(reader)?.activity();
+  }
+
   add(reader: Reader, label: ReaderLabel, activity: () => Activity): void {
     this.#labels.set(reader, { ...label, activity });
     this.#failures.delete(label.name);

@@ -449,6 +449,7 @@ export class Relevo {
         this.#readers.add(consumer, label, activity);
         this.#consumers.set(consumer, activity);
       },
+      activityOf: (consumer) => this.#readers.activityOf(consumer),
       onClosed: (consumer, error) => {
         this.#readers.delete(consumer, error);
         this.#consumers.delete(consumer);

@@ -11,6 +11,7 @@ import type {
   GroupDescription,
   OffsetRefusal,
 } from '@relevo/coordination/groups/group-calls';
+import { withVisibleReport } from '@relevo/domain/reader-report';
 import type { GroupHost } from '@relevo/node/coordinators/group-host';
 import type { Access } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
@@ -69,7 +70,9 @@ export class GroupAdmin {
         ? at
         : { ...at, blockedBy: { ...blockedBy, transactionalId: undefined } };
     });
-    return { ...status, partitions, coordinator };
+    const sees = (topic: string): boolean => access.allows(caller, 'describeGroup', 'topic', topic);
+    const members = status.members.map((member) => withVisibleReport(member, sees));
+    return { ...status, members, partitions, coordinator };
   }
 
   /** Deletes a group of any type that this broker coordinates. A share group keeps its settings, as in Kafka. */

@@ -1,6 +1,6 @@
 /**
- * Watches the groups that this broker coordinates, for Prometheus: how far they are behind, where they are stalled, and how
- * long their rebalances take.
+ * Watches the groups that this broker coordinates, for Prometheus: how far they are behind, where they are stalled, what
+ * their members report, and how long their rebalances take. Of queues, it shows only what the workers report.
  *
  * The number of series is limited. Each group has a few, up to `metrics.groups.max` groups; their partitions have
  * series of their own while there is room. Stalled partitions are always shown.
@@ -19,6 +19,8 @@ import type {
 import { nextTurn } from '@relevo/base/sleep';
 import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
 import { totalLag } from '@relevo/domain/group-lag';
+import { problemsOf } from '@relevo/domain/reader-report';
+import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
 import type { GroupHost } from '@relevo/node/coordinators/group-host';
 import { GroupGaps } from './group-gaps.ts';
 import type { GroupStatus, GroupStatuses, PartitionStatus } from './group-status.ts';
@@ -69,6 +71,12 @@ export interface GroupMonitorOptions {
   readonly showsKeys: boolean;
 }
 
+/** A consumer group or a queue, with the reports of its members. */
+interface Reporting {
+  readonly group: string;
+  readonly members: readonly { readonly report?: ReaderReport | undefined }[];
+}
+
 export class GroupMonitor {
   readonly #deps: GroupMonitorDeps;
   readonly #options: GroupMonitorOptions;
@@ -76,6 +84,7 @@ export class GroupMonitor {
   readonly #waitSeconds: Histogram;
   readonly #gaps: GroupGaps;
   #statuses: readonly GroupStatus[] = [];
+  #queues: readonly Reporting[] = [];
   /** By group, the start time of the last rebalance that the metrics have counted. */
   #counted: ReadonlyMap<string, number> = new Map();
   readonly #startedMs: number;
@@ -100,6 +109,7 @@ export class GroupMonitor {
     );
     this.#measureGroups();
     this.#measurePartitions();
+    this.#measureReports();
   }
 
   start(): void {
@@ -139,8 +149,14 @@ export class GroupMonitor {
       some = [];
     };
     const counted = new Map<string, number>();
+    const queues: Reporting[] = [];
     let partitions = 0;
-    for (const { group, type } of await groups.listHere()) {
+    for (const { group, type, memberCount } of await groups.listHere()) {
+      if (type === 'share' && memberCount > 0) {
+        const queue = await groups.callHere('describeShareGroup', { group }).catch(() => undefined);
+        if (queue !== undefined) queues.push({ group, members: queue.members });
+        await nextTurn(timers);
+      }
       if (type === 'share') continue;
       // Since the listing, the group may have been deleted, or have moved to another broker.
       const found = await groups.callHere('describeGroup', { group }).catch(() => undefined);
@@ -156,6 +172,7 @@ export class GroupMonitor {
     }
     await describe();
     this.#counted = counted;
+    this.#queues = queues.sort((a, b) => (a.group < b.group ? -1 : 1));
     this.#statuses = statuses.sort((a, b) => (a.group < b.group ? -1 : 1));
     this.#gaps.review(this.#statuses);
     this.#deps.lagHistory?.record(statuses, this.#deps.clock.wallMs());
@@ -214,6 +231,35 @@ export class GroupMonitor {
     );
   }
 
+  #measureReports(): void {
+    const { metrics } = this.#deps;
+    const all = (): Reporting[] => [...this.#statuses, ...this.#queues];
+    metrics.measure(
+      'relevo_group_oldest_unfinished_seconds',
+      'Age of the oldest unfinished work that a member of a group or queue reports; 0 below 5 s.',
+      () =>
+        [this.#statuses, this.#queues]
+          .flatMap((some): Reporting[] => some.slice(0, this.#options.groupsMax))
+          .map(({ group, members }) => ({
+            labels: { group },
+            value:
+              Math.max(0, ...members.map(({ report }) => report?.oldestUnfinishedMs ?? 0)) / 1000,
+          })),
+    );
+    metrics.measure(
+      'relevo_group_problem_seconds',
+      'How long the oldest problem of each cause has lasted that a member of a group or queue reports.',
+      () =>
+        all()
+          .flatMap(({ group, members }) =>
+            problemsOf(members)
+              .filter(({ cause }, at, sorted) => cause !== sorted[at - 1]?.cause)
+              .map((problem) => measured(group, problem)),
+          )
+          .slice(0, STALLS_MAX),
+    );
+  }
+
   #measurePartitions(): void {
     const { metrics, clock } = this.#deps;
     const measure = (
@@ -264,12 +310,16 @@ export class GroupMonitor {
       'How long a group has been stalled at a record, although a member that is alive has the partition.',
       () =>
         this.#statuses
-          .flatMap(({ group, partitions }) =>
+          .flatMap(({ group, members, partitions }) =>
             partitions.flatMap((partition) => {
               const { stall } = partition;
               if (stall === undefined) return [];
               const key = this.#options.showsKeys ? shortened(stall.key) : '';
-              const place = { offset: String(stall.offset), key };
+              const place = {
+                offset: String(stall.offset),
+                key,
+                cause: causeIn(partition, members),
+              };
               const labels = { ...labelsOf(group, partition), ...place };
               return [{ labels, value: Math.max(0, clock.wallMs() - stall.sinceMs) / 1000 }];
             }),
@@ -283,6 +333,24 @@ const labelsOf = (
   group: string,
   { topic, partition }: PartitionStatus,
 ): Readonly<Record<string, string>> => ({ group, topic, partition: String(partition) });
+
+const measured = (
+  group: string,
+  { cause, topic = '', partition, offset, forMs }: ReaderProblem,
+): Measured => ({
+  labels: { group, cause, topic, partition: `${partition ?? ''}`, offset: `${offset ?? ''}` },
+  value: forMs / 1000,
+});
+
+/** Returns the cause that a partition's owner reports for it, or else the owner's main one. Empty if it reports none. */
+function causeIn(
+  { topic, partition, memberId }: PartitionStatus,
+  members: GroupStatus['members'],
+): string {
+  const problems = problemsOf(members.filter((member) => member.memberId === memberId));
+  const own = problems.find((each) => each.topic === topic && each.partition === partition);
+  return (own ?? problems[0])?.cause ?? '';
+}
 
 function shortened(key: Uint8Array | undefined): string {
   if (key === undefined) return '';

@@ -3,7 +3,7 @@
  *
  * A partition is "stalled" if, for `group.stall.ms`, it has had an unread record and a live owner,
  * but its committed offset has not moved. It is "blocked" instead if that record is behind an open
- * transaction.
+ * transaction. A partition that its owner has paused is neither, unless it has a reported problem.
  *
  * The lag is a difference of offsets. If some of them may hold no record, it is only an upper bound
  * (`maxLag`). Before the first commit, the broker does not know the member's position. Then the
@@ -176,6 +176,7 @@ export class GroupStatuses {
         const next = positions.get(at);
         const first = next && unread.get(positionName(next));
         if (first !== undefined) refine(at, first, nowMs);
+        if (isPausedBy(members.get(at.memberId ?? ''), at)) continue;
         at.blockedBy = this.#blockerOf(at, first, nowMs);
         if (next === undefined || first?.emptyTo !== undefined || at.blockedBy) continue;
         const sinceMs = this.#stalledSince(at, members.get(at.memberId ?? ''), first, nowMs);
@@ -306,7 +307,13 @@ export class GroupStatuses {
   ): number | undefined {
     if (committed === undefined || owner === undefined || owner.isDisconnected) return undefined;
     const { timestampMs = 0, emptyAtMs = 0 } = first ?? {};
-    const sinceMs = Math.max(committed.movedMs, assignedMs, timestampMs, emptyAtMs);
+    const sinceMs = Math.max(
+      committed.movedMs,
+      assignedMs,
+      timestampMs,
+      emptyAtMs,
+      owner.resumedMs ?? 0,
+    );
     return nowMs - sinceMs >= this.#stallMs ? sinceMs : undefined;
   }
 
@@ -334,6 +341,14 @@ export class GroupStatuses {
       }),
     }));
   }
+}
+
+function isPausedBy(owner: MemberDescription | undefined, { topic, partition }: Behind): boolean {
+  if (owner?.report === undefined) return false;
+  const { problems, isPaused, pausedPartitions } = owner.report;
+  if (problems.some((problem) => problem.topic === topic && problem.partition === partition))
+    return false;
+  return isPaused || pausedPartitions.includes(partitionName(topic, partition));
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Groups that have everything that metrics show: lag, rebalances, and a record that one of them does not get past. */
-import type { GroupConsumer, Relevo } from '@relevo/client';
+import type { GroupConsumer, Queue, Relevo } from '@relevo/client';
 import { pause, until } from '../../lib/wait.ts';
 
 /** Settings of brokers with which the metrics appear soon. */
@@ -11,6 +11,7 @@ export const SOON = {
 
 export const STALLED = 'stalled';
 const RESTLESS = 'restless';
+const HELD_UP = 'held-up';
 const REST_MS = 500;
 
 export class BusyGroups {
@@ -19,6 +20,7 @@ export class BusyGroups {
   readonly #open = new Set<GroupConsumer>();
   #moving: Promise<void> | undefined;
   #stalled: AsyncIterator<unknown> | undefined;
+  #worker: Queue | undefined;
   #isOver = false;
 
   constructor(relevo: Relevo, topic: string) {
@@ -26,8 +28,8 @@ export class BusyGroups {
     this.#topic = topic;
   }
 
-  #consumer(group: string): GroupConsumer {
-    const consumer = this.#relevo.consumer({ group, topics: [this.#topic], from: 'earliest' });
+  #consumer(group: string, topic: string = this.#topic): GroupConsumer {
+    const consumer = this.#relevo.consumer({ group, topics: [topic], from: 'earliest' });
     this.#open.add(consumer);
     return consumer;
   }
@@ -37,6 +39,16 @@ export class BusyGroups {
     await this.#relevo.producer().send({ topic: this.#topic, key: 'k1', value: 'never done' });
     this.#stalled = this.#consumer(STALLED)[Symbol.asyncIterator]();
     await this.#stalled.next();
+  }
+
+  /** A member reports that its topic is missing, and a postponed job holds up a queue. */
+  async report(): Promise<void> {
+    await this.#relevo.admin.createTopic({ topic: HELD_UP, partitions: 1 });
+    const jobs = Array.from({ length: 9_100 }, () => ({ topic: HELD_UP, key: 'k1', value: '' }));
+    await this.#relevo.producer().send(jobs);
+    this.#worker = this.#relevo.queue({ group: HELD_UP, topics: [HELD_UP], by: 'key' });
+    void this.#worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
+    await this.#consumer('early', 'planned').start();
   }
 
   /** Until `stop`, a member of another group comes and goes. */
@@ -55,6 +67,11 @@ export class BusyGroups {
   async stop(): Promise<void> {
     this.#isOver = true;
     await this.#moving;
+    await this.#worker?.close();
+    if (this.#worker !== undefined)
+      await until('the end of the queue', () =>
+        this.#relevo.admin.queues.delete(HELD_UP).then(() => true),
+      );
     await this.#stalled?.return?.();
     await Promise.all([...this.#open].map((consumer) => consumer.close()));
     for (const group of new Set([...this.#open].map((consumer) => consumer.group))) {

@@ -108,6 +108,7 @@ async function watched(program: string): Promise<string[]> {
     prometheus = await startPrometheus(program, directory, cluster);
     const groups = new BusyGroups(relevo, 'single');
     await groups.stall();
+    await groups.report();
     const commit = await stallTransaction(relevo);
     await groups.keepMoving();
     const kafkaClients = new KafkaClients(cluster);
@@ -137,13 +138,14 @@ async function watched(program: string): Promise<string[]> {
 async function untilNothingIsStalled(prometheus: Prometheus): Promise<void> {
   await until('the end of the stall', async () => {
     const stalled = await prometheus.query(
-      'relevo_group_stalled_seconds or relevo_transaction_stalled_seconds',
+      'relevo_group_stalled_seconds or relevo_transaction_stalled_seconds or relevo_share_stalled_seconds or relevo_group_problem_seconds',
     );
     const firing = await prometheus.firing();
     return (
       stalled.length === 0 &&
-      !firing.has('RelevoGroupStalled') &&
-      !firing.has('RelevoTransactionStalled')
+      !['Group', 'Reader', 'Queue', 'Transaction'].some((what) =>
+        firing.has(`Relevo${what}Stalled`),
+      )
     );
   });
 }

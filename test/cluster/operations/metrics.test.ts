@@ -36,6 +36,7 @@ beforeAll(async () => {
   source = await TestCluster.start({ brokers: 1 });
   await startMirror(relevo, source);
   const groups = new BusyGroups(relevo, 'orders');
+  await groups.report();
   await groups.stall();
   const commit = await stallTransaction(relevo);
   const kafka = await KafkaConnection.open(cluster.broker(1).kafkaAddress);
@@ -49,9 +50,13 @@ beforeAll(async () => {
     );
     const voters = texts.join('\n').match(/^relevo_quorum_voter_lag_entries\{/gm) ?? [];
     const holders = texts.filter((text) => text.includes('{topic="orders"}'));
-    const isStalled = ['group_stalled', 'group_blocked', 'transaction_stalled'].every((what) =>
-      texts.some((text) => text.includes(`relevo_${what}_seconds{`)),
-    );
+    const isStalled = [
+      'group_stalled',
+      'group_blocked',
+      'group_problem',
+      'share_stalled',
+      'transaction_stalled',
+    ].every((what) => texts.some((text) => text.includes(`relevo_${what}_seconds{`)));
     return voters.length === 2 && holders.length === 3 && isStalled && texts.join('\n');
   });
   await commit();

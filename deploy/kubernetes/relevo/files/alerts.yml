@@ -342,7 +342,7 @@ groups:
     rules:
       - alert: RelevoGroupStalled
         expr: >-
-          max by (namespace, job, group, topic, partition, offset, key)
+          max by (namespace, job, group, topic, partition, offset, key, cause)
           (relevo_group_stalled_seconds) > 0
         for: 2m
         labels: { severity: warning }
@@ -351,9 +351,35 @@ groups:
           description: >-
             Group {{ $labels.group }} has not got past the record at offset {{ $labels.offset }}{{ with $labels.key }} (key
             "{{ . }}"){{ end }} of {{ $labels.topic }}-{{ $labels.partition }} for {{ $value |
-            humanizeDuration }}, although its consumer is alive. Usually the record makes its handler
-            fail again and again, or wait for something. `relevo group describe {{ $labels.group }}`
-            names the consumer: look at its log.
+            humanizeDuration }}, although its consumer is alive. {{ with $labels.cause }}The consumer
+            reports the cause "{{ . }}".{{ else }}Usually the record makes its handler fail again and
+            again, or wait for something.{{ end }} `relevo group describe {{ $labels.group }}` names
+            the consumer: look at its log.
+
+      - alert: RelevoReaderStalled
+        expr: >-
+          max by (namespace, job, group, cause) (relevo_group_problem_seconds{cause!="transaction"}) > 300
+          unless on (namespace, job, group) relevo_group_stalled_seconds
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A member of {{ $labels.group }} is stalled: {{ $labels.cause }}'
+          description: >-
+            A consumer, worker, processor or stream application of {{ $labels.group }} has reported
+            the cause "{{ $labels.cause }}" for {{ $value | humanizeDuration }}. `relevo group
+            describe {{ $labels.group }}`, or `relevo queue describe` for a queue, names the member,
+            and the call or record that holds it up.
+
+      - alert: RelevoQueueStalled
+        expr: >-
+          max by (namespace, job, group, topic, partition, offset) (relevo_share_stalled_seconds) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The job at offset {{ $labels.offset }} holds up {{ $labels.topic }}-{{ $labels.partition }} of queue {{ $labels.group }}'
+          description: >-
+            So many jobs wait behind this one that the partition hands out no others, whatever their
+            key. `relevo queue describe {{ $labels.group }}` names its key, and says why it waits.
 
       - alert: RelevoGroupLagging
         expr: max by (namespace, job, group) (relevo_group_lag_seconds) > 900

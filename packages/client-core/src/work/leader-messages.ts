@@ -3,6 +3,7 @@
  * or stay in one process. `Queues.WorkAtLeader` has the same fields, so gRPC needs no copy of a job; `queues.proto`
  * explains each of them.
  */
+import type { ReaderProblem } from '@relevo/domain/reader-report';
 
 export interface JobRecord {
   readonly partition: number;
@@ -124,6 +125,7 @@ export interface LeaderWorkResponse {
   readonly isUnordered: boolean;
   readonly claims: readonly ClaimAnswer[];
   readonly cancelled: readonly CancelledJob[];
+  readonly problems: readonly ReaderProblem[];
 }
 
 type MayLack<Message, Key extends keyof Message> = Omit<Message, Key> & Partial<Pick<Message, Key>>;
@@ -136,5 +138,5 @@ export interface ReceivedWorkRequest extends Omit<MayLack<LeaderWorkRequest, 'cl
 /** A response as a worker gets it. Between brokers, an older leader leaves out the newer fields. */
 export type ReceivedWorkResponse = MayLack<
   LeaderWorkResponse,
-  'takesClaims' | 'isUnordered' | 'claims' | 'cancelled'
+  'takesClaims' | 'isUnordered' | 'claims' | 'cancelled' | 'problems'
 >;

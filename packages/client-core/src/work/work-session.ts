@@ -6,6 +6,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
+import type { ReaderProblem } from '@relevo/domain/reader-report';
 import { planCredit } from './credit-plan.ts';
 import type { Demand, Source } from './credit-plan.ts';
 import { HandOvers } from './hand-overs.ts';
@@ -59,6 +60,8 @@ export class WorkSession {
   /** The consecutive stream failures of each leader address. `timer` is the backoff before reconnecting. */
   readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
   readonly #handOvers: HandOvers;
+  /** What each link's last message has said about jobs that hold up partitions. */
+  readonly #problems = new WeakMap<LeaderLink, readonly ReaderProblem[] | undefined>();
   #sources: readonly Source[] = [];
   /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
   #buffer: HeldJob[] = [];
@@ -85,6 +88,11 @@ export class WorkSession {
       awaitsFailover: () => this.#awaitsFailover,
       onChanged: () => this.demandChanged(),
     });
+  }
+
+  /** The jobs that hold up whole partitions, as their leaders see it. */
+  get problems(): ReaderProblem[] {
+    return [...this.#active.values()].flatMap((link) => this.#problems.get(link) ?? []);
   }
 
   /** The next job to start, if one has arrived. */
@@ -220,7 +228,8 @@ export class WorkSession {
     };
     const link: LeaderLink = new LeaderLink({ address, open }, this.#deps, {
       awaitsFailover: () => this.#awaitsFailover,
-      onRules: ({ attemptsMax, takesClaims = false, isUnordered = false }) => {
+      onRules: ({ attemptsMax, takesClaims = false, isUnordered = false, problems }) => {
+        this.#problems.set(link, problems);
         this.#mayPrefetch = attemptsMax !== 1;
         this.#handOvers.areSupported ||= takesClaims;
         this.#clusterLeaseMs = takesClaims && isUnordered ? link.leaseMs : 0;

@@ -51,6 +51,8 @@ export interface OpenConsumer {
 export interface ConsumerDeps extends PartitionSetDeps {
   /** Called when the consumer opens, or recovers from a failure. Throws CLOSED if the client is closed. */
   readonly onOpened: (consumer: OpenConsumer, activity: () => Activity) => void;
+  /** Returns the activity that `health()` shows for a consumer. A processor adds its own to that of its consumer. */
+  readonly activityOf?: (consumer: OpenConsumer) => Activity | undefined;
   /** Called when the consumer closes or fails. Only consumers in a group pass their error, for health checks. */
   readonly onClosed: (consumer: OpenConsumer, error?: RelevoError) => void;
 }

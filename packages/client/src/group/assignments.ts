@@ -22,6 +22,7 @@ import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.t
 import { mayBeEnd } from '../consumer/start-offsets.ts';
 import { missingTopics, waitProblems } from '../health/activity.ts';
 import type { Activity, HealthProblem } from '../health/health.ts';
+import { Reporter } from '../health/reporter.ts';
 import { Callbacks } from './callbacks.ts';
 import { Ownership } from './ownership.ts';
 import { EarlierRecords } from './earlier-records.ts';
@@ -41,6 +42,8 @@ export interface AssignmentEvents {
   onFailed(error: RelevoError): void;
   /** Returns the records that the application is processing right now. */
   busy?(): readonly BusyRecords[];
+  /** Returns all that `health()` knows of this member, for its coordinator. */
+  reported(): Activity;
 }
 
 type Listeners = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevoked' | 'onLost'>;
@@ -107,6 +110,11 @@ export class Assignments<Key, Value> {
     const subscription = { topics, topicPattern };
     this.callbacks = new Callbacks(partitions.activity);
     this.slowRecords = new SlowRecords(group, deps.ports);
+    const reporter = new Reporter(deps.ports.clock, {
+      activity: () => events.reported(),
+      paused: () =>
+        [...this.#ownerships.keys()].filter(({ isPaused }) => isPaused).map(({ name }) => name),
+    });
     this.membership = new Membership(
       { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },
       deps,
@@ -115,6 +123,7 @@ export class Assignments<Key, Value> {
         onGivenUp: (wanted, reason) => this.#giveUp(wanted, reason),
         onLost: (loss) => this.#lose(loss),
         onRenewed: () => events.onRenewed(this.slowRecords.check(this.busy())),
+        nextReport: (mayBeLost) => reporter.next(mayBeLost),
         onFailed: (error) => events.onFailed(error),
       },
     );

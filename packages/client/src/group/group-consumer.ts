@@ -100,6 +100,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
           this.#warnIfUnread();
         },
         busy: () => this.#busy(),
+        reported: () => deps.activityOf?.(this) ?? this.#assignments.activity(),
         onFailed: (error) => this.#fail(error),
       },
     );

@@ -5,6 +5,7 @@ import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { MemberState } from '@relevo/client-core/group/member-state';
 import type { GroupPartition, MemberFacts } from '@relevo/client-core/group/member-state';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, callError } from '@relevo/client-connection/errors';
@@ -29,6 +30,8 @@ export interface MembershipEvents {
   onLost(loss: Loss): void;
   /** Called when a heartbeat has confirmed the membership, so the consumer may return records (again). */
   onRenewed(): void;
+  /** Returns the report for the next heartbeat, if one is due. See `Reporter.next`. */
+  nextReport(mayBeLost: boolean): ReaderReport | undefined;
   /** The consumer cannot be a member of the group. */
   onFailed(error: RelevoError): void;
 }
@@ -188,10 +191,11 @@ export class Membership {
     const sentMs = this.#now();
     const round = this.#round;
     this.#askedMs = sentMs;
-    const value = groupHeartbeat(this.#state.heartbeat(this.#mustTellAll));
+    const report = this.#events.nextReport(this.#mustTellAll);
+    const value = groupHeartbeat({ ...this.#state.heartbeat(this.#mustTellAll), report });
     this.#mustTellAll = false;
     this.#nextMs = this.#nextBeatMs(sentMs);
-    const isRenewal = isRoutine && value.owned === undefined;
+    const isRenewal = isRoutine && value.owned === undefined && report === undefined;
     const onAnswer = (answer: MemberResponse | undefined): void => {
       this.#askedMs = undefined;
       if (isRenewal && answer === undefined) this.#mustAsk = true;

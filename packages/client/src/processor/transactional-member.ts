@@ -130,7 +130,11 @@ export class TransactionalMember {
       { ...settings, memberId: this.id, starts: topics },
       deps,
       this.#partitions,
-      { onRenewed: onData, onFailed },
+      {
+        onRenewed: onData,
+        onFailed,
+        reported: () => deps.activityOf?.(this) ?? this.#assignments.activity(),
+      },
     );
     const producer = producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX });
     this.#commits = new BackgroundCommits(options.transactionTimeoutMs, deps.ports);

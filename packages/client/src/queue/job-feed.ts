@@ -10,6 +10,8 @@ import type { Metadata } from '@relevo/client-connection/metadata';
 import { isDoneBefore } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
+import type { HealthProblem } from '../health/health.ts';
+import { leaderProblem } from '../health/reporter.ts';
 import { Turns } from '../turns.ts';
 import { Prefetch } from './prefetch.ts';
 import type { WorkerSettings } from './queue-options.ts';
@@ -49,6 +51,11 @@ export class JobFeed {
   get oldestMs(): number | undefined {
     const [startedMs] = this.#started.values();
     return startedMs === undefined ? undefined : this.#deps.ports.clock.monotonicMs() - startedMs;
+  }
+
+  /** The jobs that hold up whole partitions, so that this worker gets nothing from them. */
+  get problems(): HealthProblem[] {
+    return this.#session?.problems.map(leaderProblem) ?? [];
   }
 
   /** Starts fetching jobs. Call it once the worker has joined the queue, and again if the cluster is replaced. */

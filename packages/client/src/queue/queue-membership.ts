@@ -2,6 +2,7 @@
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import type {
   JoinQueueRequest,
@@ -27,6 +28,8 @@ export interface MembershipEvents {
   onJoined(metadataIndex: number): void;
   /** Called for each message of the broker, about once a second. */
   onHeard(answer: JoinQueueResponse): void;
+  /** Returns the report to send, if one is due. See `Reporter.next`. */
+  nextReport(mayBeLost: boolean): ReaderReport | undefined;
   onFailed(error: RelevoError): void;
 }
 
@@ -42,6 +45,7 @@ export class QueueMembership {
   /** The id of the cluster in which this worker has joined the queue; undefined before the first join. */
   #joinedClusterId: string | undefined;
   #failures = 0;
+  #isNewStream = true;
   #left: Deferred<void> | undefined;
 
   constructor(
@@ -77,9 +81,14 @@ export class QueueMembership {
       },
     });
     this.#stream = stream;
+    this.#isNewStream = true;
     // Send the settings only on the first join, so a reconnect does not undo an operator's changes.
     const settings = this.#joinedClusterId === clusterId ? new Map() : this.#subscription.settings;
-    stream.send({ memberId: this.#memberId, subscription: { ...this.#subscription, settings } });
+    stream.send({
+      memberId: this.#memberId,
+      subscription: { ...this.#subscription, settings },
+      report: undefined,
+    });
     this.#expectAnswer(SILENCE_MS);
   }
 
@@ -106,6 +115,9 @@ export class QueueMembership {
     this.#events.onHeard(answer);
     this.#failures = 0;
     this.joining = undefined;
+    const report = answer.takesReports ? this.#events.nextReport(this.#isNewStream) : undefined;
+    if (report !== undefined) this.#stream?.send({ memberId: '', subscription: undefined, report });
+    this.#isNewStream = false;
     this.#expectAnswer(SILENCE_MS);
     if (this.#joinedClusterId === clusterId) return;
     this.#joinedClusterId = clusterId;

@@ -25,6 +25,7 @@ import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
 import { withWork } from '../health/pending-calls.ts';
+import { Reporter } from '../health/reporter.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
@@ -191,6 +192,12 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
 
   /** Returns the worker's state and problems, for `Relevo.health`. */
   static activityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
+    const own = Queue.#ownActivityOf(queue);
+    return { ...own, problems: [...own.problems, ...queue.#feed.problems] };
+  }
+
+  /** Returns what the worker itself knows, without what the leaders have told it. */
+  static #ownActivityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
     const { metadata, ports } = queue.#deps;
     const { oldestMs, troubles } = queue.#watch.state();
     const problems = [
@@ -254,12 +261,16 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const { clientId } = this.#deps;
     const onFailed = (error: RelevoError): void => this.#fail(error);
     this.#feed = new JobFeed(this.#settings, this.#deps);
+    const reporter = new Reporter(this.#deps.ports.clock, {
+      activity: () => Queue.#ownActivityOf(this),
+    });
     this.#membership = new QueueMembership(memberId, { ...this.#settings, clientId }, this.#deps, {
       onHeard: (answer) => {
         this.#settingsWatch.heard(this.#settings, answer);
         // Compare only once the options of `run` are known, and have been sent to the broker.
         if (this.#isUsed && !this.#leftToRejoin) this.#settingsWatch.compare(this.#settings);
       },
+      nextReport: (mayBeLost) => reporter.next(mayBeLost),
       onJoined: (metadataIndex) => {
         this.#feed.start({ memberId, metadataIndex }, onFailed);
         this.#joined.resolve();

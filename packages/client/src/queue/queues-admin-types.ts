@@ -1,6 +1,7 @@
 /** Arguments and results of `admin.queues`. */
 import type { Buffer } from 'node:buffer';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 
@@ -22,6 +23,8 @@ export interface DescribedWorker {
   /** The address that the worker connects from. */
   readonly host: string;
   readonly topics: readonly string[];
+  /** What the worker has last said about its progress. Undefined if it has nothing to report, or is a client that sends no reports. */
+  readonly report?: ReaderReport | undefined;
 }
 
 export interface DescribedQueuePartition extends TopicPartition {
@@ -32,6 +35,24 @@ export interface DescribedQueuePartition extends TopicPartition {
   readonly held: number;
   /** The number of delayed jobs, among those that the leader has read so far. */
   readonly delayed: number;
+  /** Set if the partition hands out no jobs, although some wait. */
+  readonly stall?: QueueStall | undefined;
+}
+
+/** The job that holds up a partition: the leader keeps so many jobs behind it that it reads no further. */
+export interface QueueStall {
+  /** `postponed`, `failing` (it waits for its retry), `holding` (a worker has it), or `unavailable` (its dead letter cannot be written). */
+  readonly cause: string;
+  readonly forMs: number;
+  readonly offset: number;
+  /** How many of the jobs that the leader has read wait behind it. */
+  readonly waiting: number;
+  /** When the job comes again, in ms since 1970. */
+  readonly deliverAtMs: number | undefined;
+  /** Who has the job. The text starts with the worker's member id. */
+  readonly holder: string | undefined;
+  /** The first 1,024 bytes of the job's key. Undefined also if you may not read the topic. */
+  readonly key: Buffer | undefined;
 }
 
 export interface DescribedQueueSetting {

@@ -84,6 +84,10 @@ export class QueuesAdmin {
       isPaused: values.get(PAUSED) === 'true',
       deadLetterTopic: topic === '' ? undefined : topic,
       ...answer,
+      partitions: answer.partitions.map(({ stall, ...partition }) => ({
+        ...partition,
+        ...(stall && { stall: { ...stall, key: stall.key && bufferOf(stall.key) } }),
+      })),
     };
   }
 

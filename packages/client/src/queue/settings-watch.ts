@@ -21,7 +21,7 @@ export class SettingsWatch {
   }
 
   /** Takes note of a message on the worker's `Join` stream, and logs the warnings that are new. */
-  heard(worker: WorkerSettings, answer: Omit<JoinQueueResponse, 'metadataIndex'>): void {
+  heard(worker: WorkerSettings, answer: Pick<JoinQueueResponse, 'settings' | 'warnings'>): void {
     const { group, topics, settings } = worker;
     if (answer.settings.length > 0) this.#stored = answer.settings;
     // Older brokers send no warnings, so the worker's own options are checked here too.

@@ -4,6 +4,7 @@
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Actor } from '@relevo/base/rights';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { ShardMarker, ShardProducer } from '../shard.ts';
 import type { Caller, MemberClaim } from './callers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
@@ -39,6 +40,8 @@ export interface ConsumerHeartbeat {
   readonly caller: Caller;
   /** The member's user. If set, its topic pattern matches only the topics that this user may describe. */
   readonly actor?: Actor;
+  /** What the member knows about its own progress; undefined if that has not changed. */
+  readonly report?: ReaderReport | undefined;
 }
 
 export interface ConsumerHeartbeatAnswer {
@@ -156,6 +159,10 @@ export interface MemberDescription {
   readonly joinedMs: number;
   readonly silentMs: number;
   readonly isDisconnected: boolean;
+  /** The member's last report, unless it has nothing to report. */
+  readonly report?: ReaderReport | undefined;
+  /** When the member stopped reporting paused partitions, in ms since 1970. */
+  readonly resumedMs?: number | undefined;
   /** Classic members: their metadata and assignment as the members encoded them. */
   readonly classic: { readonly metadata: Uint8Array; readonly assignment: Uint8Array } | undefined;
 }

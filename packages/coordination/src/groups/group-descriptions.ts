@@ -77,6 +77,7 @@ const describeMembers = (
     joinedMs,
     silentMs: sessions.silentMs(group.id, id, nowMs),
     isDisconnected: sessions.isDisconnected(group.id, id),
+    ...sessions.reported(group.id, id),
     classic: facts.classic && {
       metadata: facts.classic.protocols[0]?.metadata ?? new Uint8Array(),
       assignment: assignmentOf({ facts, assignment }, topics),

@@ -51,6 +51,8 @@ export class GroupMoves {
     const classic = request.memberEpoch === 0 ? this.#classic.groups.get(request.group) : undefined;
     if (classic === undefined) {
       turn.take(call, this.#consumers.heartbeat(request, now));
+      const { group, memberId, report } = request;
+      if (report) this.#consumers.sessions.report(group, memberId, report, now.wallMs);
       return;
     }
     const upgrade = upgradeOf(classic, this.#topics);

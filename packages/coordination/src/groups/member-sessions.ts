@@ -1,6 +1,6 @@
-import { DeadlineQueue } from '@relevo/base/deadline-queue';
 /**
- * Tracks the session timeouts of group members. They are in memory only, and restart after a failover.
+ * Tracks the session timeouts of group members, and their last reports. Both are in memory only, and
+ * start anew after a failover.
  *
  *   event                            │ the member is removed unless it sends a heartbeat within
  *   ─────────────────────────────────┼──────────────────────────────────────────────────────────────
@@ -9,15 +9,24 @@ import { DeadlineQueue } from '@relevo/base/deadline-queue';
  *   it was told to give up partitions│ the session timeout; and it must give them up within the
  *                                    │ rebalance timeout
  */
+import { DeadlineQueue } from '@relevo/base/deadline-queue';
+import { boundedReport, hasPaused } from '@relevo/domain/reader-report';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 
 export interface SessionTimes {
   readonly sessionTimeoutMs: number;
   readonly disconnectGraceMs: number;
 }
 
+interface Reported {
+  report?: ReaderReport | undefined;
+  resumedMs?: number;
+}
+
 interface Session {
   readonly groupId: string;
   readonly memberId: string;
+  readonly reported: Reported;
   heardMs: number;
   endsMs: number;
   isDisconnected: boolean;
@@ -73,6 +82,23 @@ export class MemberSessions {
     this.#schedule(session);
   }
 
+  /** Replaces what a member has said about its progress. */
+  report(
+    groupId: string,
+    memberId: string,
+    report: ReaderReport | undefined,
+    wallMs: number,
+  ): void {
+    const reported = this.#find(groupId, memberId)?.reported;
+    if (reported === undefined) return;
+    if (hasPaused(reported.report) && !hasPaused(report)) reported.resumedMs = Math.floor(wallMs);
+    reported.report = boundedReport(report);
+  }
+
+  reported(groupId: string, memberId: string): Readonly<Reported> | undefined {
+    return this.#find(groupId, memberId)?.reported;
+  }
+
   isRevoking(groupId: string, memberId: string): boolean {
     return this.#find(groupId, memberId)?.revocation !== undefined;
   }
@@ -123,6 +149,7 @@ export class MemberSessions {
     const session: Session = {
       groupId,
       memberId,
+      reported: {},
       heardMs: 0,
       endsMs: 0,
       isDisconnected: false,

@@ -1,4 +1,5 @@
 /** The group coordinator's requests for share groups (KIP-932). Other brokers forward them to the coordinator. */
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { Caller } from './callers.ts';
 import type { TopicPartitions } from './topic-catalog.ts';
 
@@ -19,6 +20,8 @@ export interface ShareHeartbeat {
   /** The subscribed topics, or undefined if unchanged. A join must have the list, but it may be empty. */
   readonly topics: readonly string[] | undefined;
   readonly caller: Caller;
+  /** What the worker knows about its own progress; undefined if it has nothing to report. */
+  readonly report?: ReaderReport | undefined;
 }
 
 export interface ShareHeartbeatAnswer {
@@ -38,6 +41,7 @@ export interface ShareMemberDescription {
   readonly topics: readonly string[];
   readonly assignment: readonly TopicPartitions[];
   readonly silentMs: number;
+  readonly report?: ReaderReport | undefined;
 }
 
 export interface ShareGroupDescription {

@@ -138,6 +138,7 @@ export class ShareGroups {
     if (memberEpoch === JOIN_EPOCH) this.#checkJoin(group, request);
     else checkEpoch(known, request);
     this.#sessions.heard(id, memberId, now.monotonicMs, times.sessionTimeoutMs);
+    this.#sessions.report(id, memberId, request.report, now.wallMs);
 
     const before = group.members.get(memberId);
     const facts = factsOf(request, before);
@@ -259,6 +260,7 @@ export class ShareGroups {
         topics: facts.subscribedTopicNames,
         assignment: listPartitions(partitionsFrom(assignedPartitions), this.#deps.topics),
         silentMs: Math.round(this.#sessions.silentMs(id, memberId, now.monotonicMs)),
+        report: this.#sessions.reported(id, memberId)?.report,
       };
     });
     members.sort((a, b) => (a.memberId < b.memberId ? -1 : 1));

@@ -21,6 +21,8 @@ export class DelayedJobs {
   readonly #times = new DeadlineQueue<number>((page, other) => page < other);
   /** When the failed job of each key hash is retried. It is used to keep jobs in order per key. */
   readonly #retries = new Map<number, number>();
+  /** The offset of the job that each key hash in `#retries` waits for. */
+  readonly #retryOffsets = new Map<number, number>();
   readonly #changed = new Set<number>();
   #count = 0;
 
@@ -48,6 +50,13 @@ export class DelayedJobs {
   /** Returns when the failed job with this key hash is retried, or undefined if there is none. */
   retryMsOf(key: number): number | undefined {
     return this.#retries.get(key);
+  }
+
+  /** Returns the failed or postponed job that later jobs with this key hash wait for. */
+  retryOf(key: number): DelayedJob | undefined {
+    const offset = this.#retryOffsets.get(key);
+    const [job] = offset === undefined ? [] : this.between(offset, offset + 1);
+    return job;
   }
 
   load({ page, jobs: bytes, delays }: StoredPage): void {
@@ -185,12 +194,14 @@ export class DelayedJobs {
     this.#count++;
     this.#future.added(job);
     if (blocksKey(job)) this.#retries.set(job.key, job.dueMs);
+    if (blocksKey(job)) this.#retryOffsets.set(job.key, job.offset);
   }
 
   #removed(job: DelayedJob): void {
     this.#count--;
     this.#future.removed(job);
     if (blocksKey(job)) this.#retries.delete(job.key);
+    if (blocksKey(job)) this.#retryOffsets.delete(job.key);
   }
 }
 

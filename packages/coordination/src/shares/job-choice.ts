@@ -54,6 +54,10 @@ export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules):
   return { ranges: ranges.sort((a, b) => a.firstOffset - b.firstOffset), isExhausted };
 }
 
+/** Whether some job could be handed out, if a member asked and a lock were free. */
+export const hasFreeJob = (jobs: UnfinishedJobs, rules: ShareRules): boolean =>
+  inTurn(jobs, rules).next().done !== true;
+
 /**
  * Whether a job may be crashing its workers: its last delivery was never acknowledged, and it has
  * only one attempt left (two, if the delivery limit is above three). A worker gets such jobs one at

@@ -73,3 +73,15 @@ export interface JobStatus {
   /** The error of the last failed attempt, or the reason of the rejection. */
   readonly error?: string | undefined;
 }
+
+/** The job that holds up a whole share partition. See `QueueStall` in `queue_admin.proto`. */
+export interface ShareStall {
+  /** A `StallCause`. */
+  readonly cause: string;
+  readonly forMs: number;
+  readonly offset: number;
+  /** How many of the jobs that the leader has read wait behind this one. */
+  readonly waiting: number;
+  readonly deliverAtMs: number | undefined;
+  readonly holder: string | undefined;
+}

@@ -47,6 +47,31 @@ const summary = { group: string, type: string, state: string, coordinator: numbe
 
 export const missingBrokers = ids.describe('These did not answer, so their part is missing.');
 
+export const report = z
+  .object({
+    oldestUnfinishedMs: number.describe(
+      "The age of the oldest unfinished work in the member's process.",
+    ),
+    problems: z
+      .array(
+        z.object({
+          cause: string.describe('Such as `hanging` or `failing`.'),
+          forMs: number,
+          call: string.optional().describe('The call that holds things up.'),
+          topic: string.optional(),
+          partition: number.optional(),
+          offset: number.optional(),
+        }),
+      )
+      .describe('The main one first.'),
+    isPaused: boolean,
+    pausedPartitions: z.array(string).describe('Empty if all are paused.'),
+  })
+  .optional()
+  .describe(
+    'What the member has last said about its progress. Missing: it has nothing to report, or sends no reports.',
+  );
+
 export const GROUP_ROUTES = {
   takeRecords: {
     method: 'POST',
@@ -89,6 +114,7 @@ export const GROUP_ROUTES = {
           ...summary,
           members: number,
           topics: z.array(string),
+          cause: string.optional().describe('Of the main problem that its members report.'),
           ...totalLag,
           ...trend,
         }),
@@ -136,6 +162,7 @@ export const GROUP_ROUTES = {
           joinedMs: number,
           silentMs: number,
           isDisconnected: boolean,
+          report,
         }),
       ),
       partitions: z.array(

@@ -19,7 +19,7 @@ import {
   waitMs,
 } from '../route.ts';
 import type { Route } from '../route.ts';
-import { missingBrokers } from './groups.ts';
+import { missingBrokers, report } from './groups.ts';
 
 const held = { queue: name, token: string.describe('From the job. It works on any broker.') };
 const stored = text.max(JOB_RESULT_BYTES_MAX).optional().describe('Up to 16 KiB as UTF-8.');
@@ -131,7 +131,13 @@ export const QUEUE_ROUTES = {
       state: string,
       deadLetters,
       workers: z.array(
-        z.object({ memberId: string, clientId: string, host: string, topics: z.array(string) }),
+        z.object({
+          memberId: string,
+          clientId: string,
+          host: string,
+          topics: z.array(string),
+          report,
+        }),
       ),
       partitions: z.array(
         z.object({
@@ -143,6 +149,22 @@ export const QUEUE_ROUTES = {
             .describe('Waiting, held and delayed jobs. Missing: the leader did not answer.'),
           held: number,
           delayed: number,
+          stall: z
+            .object({
+              cause: string.describe('`postponed`, `failing`, `holding` or `unavailable`.'),
+              forMs: number,
+              offset: number,
+              waiting: number.describe('The jobs behind it, among those that the leader has read.'),
+              deliverAtMs: number.optional(),
+              holder: string.optional(),
+              key: string
+                .optional()
+                .describe(
+                  'Its first 1,024 bytes, read as UTF-8. Missing also if you may not read the topic.',
+                ),
+            })
+            .optional()
+            .describe('The job that holds up the whole partition.'),
         }),
       ),
       settings: settings.describe('Empty if you may not see them.'),

@@ -4,6 +4,8 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
+import { boundedReport } from '@relevo/domain/reader-report';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { JoinedPriorities } from './joined-priorities.ts';
 import { QueueMember } from './queue-member.ts';
 import type { Subscription } from './queue-member.ts';
@@ -15,6 +17,7 @@ const REPEAT_MS = 1_000;
 export interface JoinRequest {
   readonly subscription: Subscription | undefined;
   readonly memberId: string;
+  readonly report?: ReaderReport | undefined;
 }
 
 export interface Joined {
@@ -22,6 +25,7 @@ export interface Joined {
   readonly metadataIndex: number;
   readonly settings: readonly Readonly<Record<'name' | 'value' | 'defaultValue', string>>[];
   readonly warnings: readonly string[];
+  readonly takesReports: boolean;
 }
 
 export class JoinStream implements QueueStream<JoinRequest> {
@@ -39,9 +43,16 @@ export class JoinStream implements QueueStream<JoinRequest> {
     this.#deps = deps;
   }
 
-  onMessage({ subscription, memberId }: JoinRequest): void {
+  onMessage({ subscription, memberId, report }: JoinRequest): void {
+    if (this.#member !== undefined && subscription === undefined && report !== undefined) {
+      this.#member.report = boundedReport(report);
+      return;
+    }
     if (subscription === undefined || this.#member !== undefined) {
-      throw new ApiError('INVALID_REQUEST', 'send exactly one message, with a subscription');
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'send exactly one message with a subscription, and then only reports',
+      );
     }
     this.#member = new QueueMember(this.#call, subscription, memberId, this.#deps);
     const { group, prioritized } = subscription;
@@ -70,7 +81,12 @@ export class JoinStream implements QueueStream<JoinRequest> {
     const settings = this.#member
       .newSettings()
       .map(({ name, value, inherited }) => ({ name, value, defaultValue: inherited.value }));
-    const hasRoom = this.#call.stream.send({ metadataIndex, settings, warnings });
+    const hasRoom = this.#call.stream.send({
+      metadataIndex,
+      settings,
+      warnings,
+      takesReports: true,
+    });
     this.#waitingIndex = hasRoom ? undefined : metadataIndex;
     if (!hasRoom) return;
     this.#timer = this.#deps.timers.after(REPEAT_MS, () => this.#answer(metadataIndex));

@@ -38,6 +38,8 @@ const CLOCK_RATE_MIN = 0.99;
 const CLOCK_MAX_MS = 2 ** 50;
 /** The most jobs that one message can claim. A worker claims running, prefetched and just finished jobs. */
 const CLAIMED_JOBS_MAX = 5 * WORKER_JOBS_MAX;
+/** The most stalled partitions that one message names. */
+const PROBLEMS_MAX = 10;
 
 export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   readonly #call: QueueCall<LeaderWorkResponse>;
@@ -305,9 +307,17 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       isUnordered,
       claims: outbox.claims,
       cancelled: outbox.cancelled,
+      problems: this.#problemsOf(this.#holder.group),
     });
     if (!hasRoom) this.#isBlocked = true;
     this.#reviewPause();
+  }
+
+  /** Returns the jobs that hold up partitions of this worker's topics. */
+  #problemsOf(group: string): LeaderWorkResponse['problems'] {
+    const all = this.#deps.shares.problemsOf(group);
+    if (all.length === 0) return all;
+    return all.filter(({ topic = '' }) => this.#topics.includes(topic)).slice(0, PROBLEMS_MAX);
   }
 
   #reviewFeeds(): void {

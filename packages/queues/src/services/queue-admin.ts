@@ -11,6 +11,7 @@ import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
+import { withVisibleReport } from '@relevo/domain/reader-report';
 import { ResetPlanner, checkPlans } from '@relevo/groups/reset-planner';
 import type {
   Named,
@@ -143,6 +144,9 @@ export class QueueAdmin {
     const partitions = await this.#visibleOffsets(caller, group);
     return {
       ...description,
+      members: description.members.map((one) =>
+        withVisibleReport(one, (topic) => this.#sees(caller, topic)),
+      ),
       settings: this.#withWarnings(group, settings, partitions),
       partitions,
     };
@@ -461,7 +465,13 @@ export class QueueAdmin {
   }
 
   async #visibleOffsets(caller: Caller, group: string): Promise<readonly QueuePartition[]> {
-    return (await this.#offsets(group)).filter(({ topic }) => this.#sees(caller, topic));
+    return (await this.#offsets(group))
+      .filter(({ topic }) => this.#sees(caller, topic))
+      .map((one) =>
+        one.stall === undefined || this.#access.allows(caller, 'fetch', 'topic', one.topic)
+          ? one
+          : { ...one, stall: { ...one.stall, key: undefined } },
+      );
   }
 
   /** The partitions that the group has started to read, sorted. None for an unknown group. */

@@ -5,6 +5,7 @@
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
+import type { ReaderReport } from '@relevo/domain/reader-report';
 import { retrying } from '@relevo/node/coordinators/retries';
 import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
@@ -34,6 +35,8 @@ export interface Subscription {
 type Call = Pick<QueueCall<never>, 'caller' | 'admit'>;
 
 export class QueueMember {
+  /** What the worker has last said about its progress. Each heartbeat passes it on. */
+  report: ReaderReport | undefined;
   readonly #call: Call;
   readonly #subscription: Subscription;
   readonly #memberId: string;
@@ -173,6 +176,7 @@ export class QueueMember {
       topics: memberEpoch === JOIN_EPOCH ? topics : undefined,
       rack: undefined,
       caller: { clientId, host: this.#call.caller.address },
+      report: this.report,
     });
     return answer.memberEpoch;
   }

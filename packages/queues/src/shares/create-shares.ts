@@ -72,8 +72,10 @@ export function createShares(
     cache: new BatchCache(),
     reads: new ReadTurns(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
-    shareMetrics: new ShareMetrics(nodeDeps.metrics, () =>
-      [...led.all].flatMap(({ jobs }) => jobs ?? []),
+    shareMetrics: new ShareMetrics(
+      nodeDeps.metrics,
+      () => [...led.all].flatMap(({ jobs }) => jobs ?? []),
+      () => led.problems,
     ),
   };
   const led = new LedShares(deps);
@@ -86,6 +88,7 @@ export function createShares(
     releaseAll: (member, partitions) => led.releaseAll(member, partitions),
     claim: (request, done) => led.claim(request, done),
     watchCancellations: (watcher) => void deps.cancellationWatchers.add(watcher),
+    problemsOf: (group) => led.problems.get(group) ?? [],
     cancel: (group, at, offset) => admin.cancel(group, at, offset),
     failed: (query) => admin.failed(query),
     describe: (group) => admin.describe(group),

@@ -2,6 +2,7 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ReportSizes } from '@relevo/base/state-budgets';
 import { refusalByState } from '@relevo/controller/topic-state';
+import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
   AcknowledgeRequest,
   AcquireOutcome,
@@ -48,6 +49,7 @@ export class LedShares {
   readonly #all = new Set<RunningShare>();
   readonly #acquisitions = new Set<Acquisition>();
   readonly #unwatch: () => void;
+  #problems: ReadonlyMap<string, readonly ReaderProblem[]> = new Map();
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
@@ -77,6 +79,11 @@ export class LedShares {
 
   get all(): ReadonlySet<RunningShare> {
     return this.#all;
+  }
+
+  /** For each queue with a stalled partition on this broker: the jobs that hold them up. */
+  get problems(): ReadonlyMap<string, readonly ReaderProblem[]> {
+    return this.#problems;
   }
 
   async start(group: string, at: PartitionAddress): Promise<boolean> {
@@ -231,10 +238,24 @@ export class LedShares {
     return { levels, refusals };
   }
 
+  #findProblems(): Map<string, ReaderProblem[]> {
+    const problems = new Map<string, ReaderProblem[]>();
+    for (const [{ topic, number: partition }, groups] of this.#shares) {
+      for (const [group, { stall }] of groups) {
+        if (stall === undefined) continue;
+        const { cause, forMs, offset } = stall;
+        const problem = { cause, forMs, call: undefined, topic, partition, offset };
+        problems.set(group, [...(problems.get(group) ?? []), problem]);
+      }
+    }
+    return problems;
+  }
+
   #reviewLater(): void {
     this.#timer ??= this.#deps.timers.after(REVIEW_EVERY_MS, () => {
       this.#timer = undefined;
       for (const share of this.#all) share.review();
+      this.#problems = this.#findProblems();
       // Report the queues' memory use, but enforce no limit here. Only new queues may be refused,
       // and only the coordinators can tell them from existing queues that have just moved to this
       // leader.

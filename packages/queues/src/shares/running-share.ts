@@ -22,7 +22,12 @@ import type {
 } from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
 import type { Grant } from '@relevo/coordination/shares/share-partition';
-import type { Acknowledgement, AcquiredRange } from '@relevo/coordination/shares/share-types';
+import type {
+  Acknowledgement,
+  AcquiredRange,
+  ShareStall,
+} from '@relevo/coordination/shares/share-types';
+import { StallWatch } from '@relevo/coordination/shares/stall-watch';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { isFenced, retrying } from '@relevo/node/coordinators/retries';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
@@ -46,6 +51,9 @@ const LOAD_TIMEOUT_MS = 10_000;
 const LAST_WRITE_MS = 10_000;
 /** A share partition is unloaded this long after the last request. */
 const IDLE_MS = 5 * 60_000;
+
+/** A description has only this much of a job's key. */
+const KEY_BYTES_MAX = 1_024;
 
 /** A request that waits for records. */
 export interface Waiter {
@@ -90,6 +98,7 @@ export class RunningShare {
   readonly #store: StateStore;
   readonly #reader: JobReader;
   readonly #deadLetters: DeadLetters;
+  readonly #stallWatch = new StallWatch();
   #settings: ShareSettings;
   #state: 'loading' | 'serving' | 'ending' | 'closed' = 'loading';
   /**
@@ -147,6 +156,19 @@ export class RunningShare {
     return (
       this.#state === 'loading' || this.#reading === 'busy' || this.#core.jobs.claimants.areAwaited
     );
+  }
+
+  /** The job that holds up the whole share partition. There is none while the queue is paused. */
+  get stall(): ShareStall | undefined {
+    return this.#isMeantToDeliver ? this.#stallWatch.stall : undefined;
+  }
+
+  /** Reads the key of a job. Returns undefined if it has none, or if the log cannot be read now. */
+  async keyOf(offset: number): Promise<Uint8Array | undefined> {
+    const record = await this.#reader
+      .record(offset)
+      .catch((error: unknown) => void this.#readRefusal(error));
+    return record?.key ? new Uint8Array(record.key.subarray(0, KEY_BYTES_MAX)) : undefined;
   }
 
   get leaderEpoch(): number {
@@ -399,6 +421,8 @@ export class RunningShare {
     this.#tellCancelled(this.#core.jobs.cancelledInReach());
     this.#readAhead();
     this.advance();
+    if (this.#isMeantToDeliver)
+      this.#stallWatch.look(this.#core.jobs, rulesOf(this.#settings), nowOf(this.#deps));
   }
 
   close(refusal?: Refusal): void {
@@ -475,6 +499,10 @@ export class RunningShare {
 
   get #hold(): Refusal | undefined {
     return refusalByState(this.#deps.image(), this.#id.topicId, 'progress', 'take jobs');
+  }
+
+  get #isMeantToDeliver(): boolean {
+    return this.#state === 'serving' && !this.#settings.paused && this.#hold === undefined;
   }
 
   get #isOpenToMembers(): boolean {

@@ -148,8 +148,14 @@ export class ShareAdmin {
     const led = this.#deps.partitions.led(question);
     if (share.jobs === undefined || led === undefined) return { jobs: [] };
     const view = viewOf(share.jobs, question, led.highWatermark);
+    const { stall } = share;
     // Wait until the state is replicated, so that nobody learns of a change that could be lost.
     throwIfRefused(await share.stored());
+    const isForFigures = question.offset === undefined && question.limit === undefined;
+    if (isForFigures && stall !== undefined && view.figures !== undefined) {
+      const key = await share.keyOf(stall.offset);
+      return { ...view, figures: { ...view.figures, stall: { ...stall, key } } };
+    }
     return isCancelled ? { jobs: view.jobs.map((job) => ({ ...job, isCancelled })) } : view;
   }
 

@@ -6,6 +6,7 @@
 import type { CancelledJob, ClaimedJob } from '@relevo/client-core/work/leader-messages';
 import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
 import type { JobClaim, JobStatus } from '@relevo/coordination/shares/share-types';
+import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
   AcknowledgeRequest,
   AcquireOutcome,
@@ -66,6 +67,9 @@ export interface ShareIo {
 
   /** Calls `watcher` for each cancelled job that a member holds here, repeatedly until the job's lock ends. */
   watchCancellations(watcher: CancellationWatcher): void;
+
+  /** Returns the jobs that hold up the group's partitions on this broker. It costs one look-up. */
+  problemsOf(group: string): readonly ReaderProblem[];
 
   // The calls below work on any broker, and reject with an ApiError.
 

@@ -1,15 +1,21 @@
 import type { Counter, Histogram, Metrics } from '@relevo/base/ports';
 import type { JobOutcome } from '@relevo/coordination/shares/share-partition';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
+import type { ReaderProblem } from '@relevo/domain/reader-report';
 
 const WRITE_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5];
+const STALLS_MAX = 100;
 
 export class ShareMetrics {
   readonly #outcomes: Readonly<Record<JobOutcome, Counter>>;
   readonly #deadLetters: Counter;
   readonly #writes: Histogram;
 
-  constructor(metrics: Metrics, loaded: () => readonly UnfinishedJobs[]) {
+  constructor(
+    metrics: Metrics,
+    loaded: () => readonly UnfinishedJobs[],
+    stalled: () => ReadonlyMap<string, readonly ReaderProblem[]>,
+  ) {
     const counter = (outcome: JobOutcome): Counter =>
       metrics.counter('relevo_share_jobs_total', 'Deliveries of jobs, and how they ended', {
         outcome,
@@ -38,6 +44,19 @@ export class ShareMetrics {
     metrics.measure('relevo_share_partitions', 'Share partitions loaded on this broker', () => [
       { value: loaded().length },
     ]);
+    metrics.measure(
+      'relevo_share_stalled_seconds',
+      'How long one job has held up a whole partition of a queue',
+      () =>
+        [...stalled()]
+          .flatMap(([group, problems]) =>
+            problems.map(({ cause, topic = '', partition, offset, forMs }) => ({
+              labels: { group, cause, topic, partition: `${partition}`, offset: `${offset}` },
+              value: forMs / 1000,
+            })),
+          )
+          .slice(0, STALLS_MAX),
+    );
     metrics.measure(
       'relevo_share_unfinished_jobs',
       'Jobs that are held, delayed, or wait for the dead-letter topic',

@@ -41,6 +41,7 @@ export function memberCallOf({ correlationId, request }: MemberRequest): MemberC
     subscription: message.subscription,
     assignor: orUndefined(message.assignor),
     owned: message.owned?.topics,
+    report: message.report,
   };
   return { correlationId, heartbeat };
 }

@@ -44,8 +44,17 @@ const adminRoutes = ({
     const { members, partitions, ...queue } = await queues.describe(grpcCaller(context), group);
     return {
       ...queue,
-      workers: members.map(({ memberId, caller, topics }) => ({ memberId, topics, ...caller })),
-      partitions: partitions.map((one) => ({ ...one, lag: one.lag < 0 ? undefined : one.lag })),
+      workers: members.map(({ memberId, caller, topics, report }) => ({
+        memberId,
+        topics,
+        report,
+        ...caller,
+      })),
+      partitions: partitions.map((one) => ({
+        ...one,
+        lag: one.lag < 0 ? undefined : one.lag,
+        stall: one.stall,
+      })),
     };
   }),
   route(methods.alterQueue, async (change, context) => ({

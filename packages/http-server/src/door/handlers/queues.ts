@@ -80,6 +80,7 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
         partitions: partitions.map((at) => ({
           ...at,
           unfinished: at.lag < 0 ? undefined : at.lag,
+          stall: at.stall && { ...at.stall, key: at.stall.key && utf8Decode(at.stall.key) },
         })),
       };
     },

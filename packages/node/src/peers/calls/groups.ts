@@ -14,6 +14,7 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import type { ResponseOf } from '@relevo/coordination/shard';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import type { ReaderProblem } from '@relevo/domain/reader-report';
 import { CALLER, REFUSAL } from './common.ts';
 import type { Caller } from './common.ts';
 import {
@@ -67,6 +68,23 @@ export const COMMITTED_OFFSET: Fields<CommittedOffset> = {
   metadata: string,
 };
 
+export const READER_PROBLEM: Fields<ReaderProblem> = {
+  cause: string,
+  forMs: number,
+  call: optional(string),
+  topic: optional(string),
+  partition: optional(number),
+  offset: optional(number),
+};
+
+const report = optional(
+  object({
+    oldestUnfinishedMs: number,
+    problems: array(object(READER_PROBLEM)),
+    isPaused: boolean,
+    pausedPartitions: array(string),
+  }),
+);
 const group = { group: string };
 const member = { memberId: string, memberEpoch: number };
 const claim = { ...group, ...member, instanceId: optional(string) };
@@ -103,7 +121,7 @@ const summary = {
   protocolType: string,
 };
 
-const anyMember = { ...member, caller, rack: optional(string), silentMs: number };
+const anyMember = { ...member, caller, rack: optional(string), silentMs: number, report };
 const consumer = object({
   ...anyMember,
   instanceId: optional(string),
@@ -112,6 +130,7 @@ const consumer = object({
   target: assignment,
   joinedMs: number,
   isDisconnected: boolean,
+  resumedMs: optional(number),
   classic: optional(object({ metadata: bytes, assignment: bytes })),
 });
 const committed = object({
@@ -199,6 +218,7 @@ export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('c
       rack: optional(string),
       topics: optional(array(string)),
       caller,
+      report,
     }),
     object(session),
   ],
@@ -247,6 +267,7 @@ const heartbeat = object({
   assignor: optional(string),
   owned: optional(array(object({ topicId: string, partitions: array(number) }))),
   actor: optional(object({ user: string, roles: array(string), isAdmin: boolean, host: string })),
+  report,
 });
 const heartbeatAnswer = optional(object({ ...session, disconnectGraceMs: number, reason: string }));
 

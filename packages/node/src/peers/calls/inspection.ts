@@ -77,6 +77,8 @@ export interface GroupLag
   readonly lagPerSecond: number | undefined;
   readonly caughtUpInMs: number | undefined;
   readonly history: readonly LagPoint[];
+  /** The cause of the main problem that the group's members report. */
+  readonly cause?: string | undefined;
 }
 
 export interface Overload {
@@ -194,6 +196,7 @@ export const OVERVIEW_LAGS: Call<string | undefined, readonly GroupLag[]> = {
       caughtUpInMs: optional(number),
       history: array(object({ ...lag, timeMs: number })),
       stalls: number,
+      cause: optional(string),
       blockedPartitions: optional(number),
       uncommittedPartitions: optional(number),
       unavailablePartitions: optional(number),

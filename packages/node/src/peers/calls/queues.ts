@@ -8,10 +8,12 @@ import type {
   Acknowledgement,
   AcquiredRange,
   JobStatus,
+  ShareStall,
 } from '@relevo/coordination/shares/share-types';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { Caller } from './common.ts';
 import { ADDRESS, CALLER, REFUSAL } from './common.ts';
+import { READER_PROBLEM } from './groups.ts';
 import { RECORD } from './records.ts';
 import {
   array,
@@ -114,7 +116,10 @@ export interface ShareQuery extends SharePartitionId {
 
 export interface LeaderView {
   /** The share group's progress in the partition; undefined if the group has no state for it. */
-  readonly figures?: Pick<SharePartitionDescription, 'startOffset' | 'lag' | 'held' | 'delayed'>;
+  readonly figures?: Pick<
+    SharePartitionDescription,
+    'startOffset' | 'lag' | 'held' | 'delayed' | 'stall'
+  >;
   readonly jobs: readonly PeekedJob[];
 }
 
@@ -136,6 +141,8 @@ export interface SharePartitionDescription extends PartitionAddress {
   readonly held: number;
   /** The number of records that are scheduled for later delivery, among those that the leader has read so far. */
   readonly delayed: number;
+  /** The job that holds up the partition, with its key. Older leaders name none. */
+  readonly stall?: (ShareStall & { readonly key: Uint8Array | undefined }) | undefined;
 }
 
 const at = object(ADDRESS);
@@ -224,6 +231,16 @@ export const UNLOAD_SHARE: Call<SharePartitionId, null> = {
   response: nothing,
 };
 
+const stall = object({
+  cause: string,
+  forMs: number,
+  offset: number,
+  waiting: number,
+  deliverAtMs: optional(number),
+  holder: optional(string),
+  key: optional(bytes),
+});
+
 export const INSPECT_SHARE: Call<ShareQuery, LeaderView> = {
   name: 'inspectShare',
   request: object({
@@ -233,7 +250,15 @@ export const INSPECT_SHARE: Call<ShareQuery, LeaderView> = {
     cancels: optional(boolean),
   }),
   response: object({
-    figures: optional(object({ startOffset: number, lag: number, held: number, delayed: number })),
+    figures: optional(
+      object({
+        startOffset: number,
+        lag: number,
+        held: number,
+        delayed: number,
+        stall: optional(stall),
+      }),
+    ),
     jobs: array(object({ ...JOB_STATUS, offset: number })),
   }),
 };
@@ -303,5 +328,6 @@ export const QUEUES_WORK: Stream<Caller, ReceivedWorkRequest, ReceivedWorkRespon
     isUnordered: optional(boolean),
     claims: optional(array(object({ ...outcome, refused: array(object(outcome)) }))),
     cancelled: optional(array(object({ ...ADDRESS, offset: number }))),
+    problems: optional(array(object(READER_PROBLEM))),
   }),
 };

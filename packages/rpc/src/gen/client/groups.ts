@@ -530,6 +530,10 @@ export interface GroupHeartbeat {
    * here. Absent: unchanged.
    */
   readonly owned: GroupAssignment | undefined;
+  /**
+   * Absent: unchanged. Repeat a report that is not empty every few seconds, because the coordinator does not store it.
+   */
+  readonly report: ReaderReport | undefined;
 }
 
 /** Creates a GroupHeartbeat. Missing fields get proto3's default. */
@@ -543,6 +547,7 @@ export const groupHeartbeat = (init: Partial<GroupHeartbeat> = {}): GroupHeartbe
   subscription: init.subscription,
   assignor: init.assignor ?? '',
   owned: init.owned,
+  report: init.report,
 });
 
 export const GroupHeartbeatCodec: MessageCodec<GroupHeartbeat> = messageCodec(
@@ -564,6 +569,8 @@ function sizeGroupHeartbeat(message: GroupHeartbeat, encoder: Encoder): number {
   if (message.assignor !== '') size += 1 + encoder.stringSize(message.assignor);
   if (message.owned !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeGroupAssignment(message.owned, encoder));
+  if (message.report !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeReaderReport(message.report, encoder));
   return size;
 }
 
@@ -606,6 +613,11 @@ function writeGroupHeartbeat(message: GroupHeartbeat, encoder: Encoder): void {
     encoder.nested();
     writeGroupAssignment(message.owned, encoder);
   }
+  if (message.report !== undefined) {
+    encoder.byte(82);
+    encoder.nested();
+    writeReaderReport(message.report, encoder);
+  }
 }
 
 function readGroupHeartbeat(decoder: Decoder, end: number): GroupHeartbeat {
@@ -618,6 +630,7 @@ function readGroupHeartbeat(decoder: Decoder, end: number): GroupHeartbeat {
   let subscription: GroupSubscription | undefined = undefined;
   let assignor: string = '';
   let owned: GroupAssignment | undefined = undefined;
+  let report: ReaderReport | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -648,6 +661,9 @@ function readGroupHeartbeat(decoder: Decoder, end: number): GroupHeartbeat {
       case 74:
         owned = readGroupAssignment(decoder, decoder.end());
         break;
+      case 82:
+        report = readReaderReport(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -663,7 +679,196 @@ function readGroupHeartbeat(decoder: Decoder, end: number): GroupHeartbeat {
     subscription,
     assignor,
     owned,
+    report,
   };
+}
+
+/** What a member knows about its own progress. docs/operating/stalls.md explains the causes. */
+export interface ReaderReport {
+  /** How long the oldest unfinished work has been waiting in the member's process. */
+  readonly oldestUnfinishedMs: number;
+  /** The main one first. Brokers keep 10. */
+  readonly problems: readonly ReaderProblem[];
+  /** The application has paused all partitions of the member, */
+  readonly isPaused: boolean;
+  /**
+   * or only these, such as `orders-3`. Brokers keep 500. A paused partition does not count as stalled.
+   */
+  readonly pausedPartitions: readonly string[];
+}
+
+/** Creates a ReaderReport. Missing fields get proto3's default. */
+export const readerReport = (init: Partial<ReaderReport> = {}): ReaderReport => ({
+  oldestUnfinishedMs: init.oldestUnfinishedMs ?? 0,
+  problems: init.problems ?? [],
+  isPaused: init.isPaused ?? false,
+  pausedPartitions: init.pausedPartitions ?? [],
+});
+
+export const ReaderReportCodec: MessageCodec<ReaderReport> = messageCodec(
+  sizeReaderReport,
+  writeReaderReport,
+  readReaderReport,
+);
+
+function sizeReaderReport(message: ReaderReport, encoder: Encoder): number {
+  let size = 0;
+  if (message.oldestUnfinishedMs !== 0) size += 1 + uint64Size(message.oldestUnfinishedMs);
+  for (const item of message.problems)
+    size += 1 + encoder.close(encoder.open(), sizeReaderProblem(item, encoder));
+  if (message.isPaused) size += 1 + 1;
+  for (const item of message.pausedPartitions) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeReaderReport(message: ReaderReport, encoder: Encoder): void {
+  if (message.oldestUnfinishedMs !== 0) {
+    encoder.byte(8);
+    encoder.uint64(message.oldestUnfinishedMs);
+  }
+  for (const item of message.problems) {
+    encoder.byte(18);
+    encoder.nested();
+    writeReaderProblem(item, encoder);
+  }
+  if (message.isPaused) {
+    encoder.byte(24);
+    encoder.bool(message.isPaused);
+  }
+  for (const item of message.pausedPartitions) {
+    encoder.byte(34);
+    encoder.string(item);
+  }
+}
+
+function readReaderReport(decoder: Decoder, end: number): ReaderReport {
+  let oldestUnfinishedMs: number = 0;
+  const problems: ReaderProblem[] = [];
+  let isPaused: boolean = false;
+  const pausedPartitions: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        oldestUnfinishedMs = decoder.uint64();
+        break;
+      case 18:
+        problems.push(readReaderProblem(decoder, decoder.end()));
+        break;
+      case 24:
+        isPaused = decoder.bool();
+        break;
+      case 34:
+        pausedPartitions.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { oldestUnfinishedMs, problems, isPaused, pausedPartitions };
+}
+
+/** Why some work does not move. It never has a key or a value. */
+export interface ReaderProblem {
+  /** Such as `hanging` or `failing`. Later versions may add causes. */
+  readonly cause: string;
+  readonly forMs: number;
+  /** The call that holds things up, such as `handler`. */
+  readonly call: string | undefined;
+  readonly topic: string | undefined;
+  readonly partition: number | undefined;
+  readonly offset: number | undefined;
+}
+
+/** Creates a ReaderProblem. Missing fields get proto3's default. */
+export const readerProblem = (init: Partial<ReaderProblem> = {}): ReaderProblem => ({
+  cause: init.cause ?? '',
+  forMs: init.forMs ?? 0,
+  call: init.call,
+  topic: init.topic,
+  partition: init.partition,
+  offset: init.offset,
+});
+
+export const ReaderProblemCodec: MessageCodec<ReaderProblem> = messageCodec(
+  sizeReaderProblem,
+  writeReaderProblem,
+  readReaderProblem,
+);
+
+function sizeReaderProblem(message: ReaderProblem, encoder: Encoder): number {
+  let size = 0;
+  if (message.cause !== '') size += 1 + encoder.stringSize(message.cause);
+  if (message.forMs !== 0) size += 1 + uint64Size(message.forMs);
+  if (message.call !== undefined) size += 1 + encoder.stringSize(message.call);
+  if (message.topic !== undefined) size += 1 + encoder.stringSize(message.topic);
+  if (message.partition !== undefined) size += 1 + int32Size(message.partition);
+  if (message.offset !== undefined) size += 1 + int64Size(message.offset);
+  return size;
+}
+
+function writeReaderProblem(message: ReaderProblem, encoder: Encoder): void {
+  if (message.cause !== '') {
+    encoder.byte(10);
+    encoder.string(message.cause);
+  }
+  if (message.forMs !== 0) {
+    encoder.byte(16);
+    encoder.uint64(message.forMs);
+  }
+  if (message.call !== undefined) {
+    encoder.byte(26);
+    encoder.string(message.call);
+  }
+  if (message.topic !== undefined) {
+    encoder.byte(34);
+    encoder.string(message.topic);
+  }
+  if (message.partition !== undefined) {
+    encoder.byte(40);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== undefined) {
+    encoder.byte(48);
+    encoder.int64(message.offset);
+  }
+}
+
+function readReaderProblem(decoder: Decoder, end: number): ReaderProblem {
+  let cause: string = '';
+  let forMs: number = 0;
+  let call: string | undefined = undefined;
+  let topic: string | undefined = undefined;
+  let partition: number | undefined = undefined;
+  let offset: number | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        cause = decoder.string();
+        break;
+      case 16:
+        forMs = decoder.uint64();
+        break;
+      case 26:
+        call = decoder.string();
+        break;
+      case 34:
+        topic = decoder.string();
+        break;
+      case 40:
+        partition = decoder.int32();
+        break;
+      case 48:
+        offset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { cause, forMs, call, topic, partition, offset };
 }
 
 export interface GroupSubscription {
@@ -1913,6 +2118,8 @@ export interface GroupMember {
   readonly silentMs: number;
   /** Its stream has ended: it is removed soon unless it returns. */
   readonly disconnected: boolean;
+  /** Its last report. Absent: it has nothing to report, or is a client that sends none. */
+  readonly report: ReaderReport | undefined;
 }
 
 /** Creates a GroupMember. Missing fields get proto3's default. */
@@ -1929,6 +2136,7 @@ export const groupMember = (init: Partial<GroupMember> = {}): GroupMember => ({
   joinedMs: init.joinedMs ?? 0,
   silentMs: init.silentMs ?? 0,
   disconnected: init.disconnected ?? false,
+  report: init.report,
 });
 
 export const GroupMemberCodec: MessageCodec<GroupMember> = messageCodec(
@@ -1954,6 +2162,8 @@ function sizeGroupMember(message: GroupMember, encoder: Encoder): number {
   if (message.joinedMs !== 0) size += 1 + int64Size(message.joinedMs);
   if (message.silentMs !== 0) size += 1 + uint32Size(message.silentMs);
   if (message.disconnected) size += 1 + 1;
+  if (message.report !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeReaderReport(message.report, encoder));
   return size;
 }
 
@@ -2009,6 +2219,11 @@ function writeGroupMember(message: GroupMember, encoder: Encoder): void {
     encoder.byte(96);
     encoder.bool(message.disconnected);
   }
+  if (message.report !== undefined) {
+    encoder.byte(106);
+    encoder.nested();
+    writeReaderReport(message.report, encoder);
+  }
 }
 
 function readGroupMember(decoder: Decoder, end: number): GroupMember {
@@ -2024,6 +2239,7 @@ function readGroupMember(decoder: Decoder, end: number): GroupMember {
   let joinedMs: number = 0;
   let silentMs: number = 0;
   let disconnected: boolean = false;
+  let report: ReaderReport | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2063,6 +2279,9 @@ function readGroupMember(decoder: Decoder, end: number): GroupMember {
       case 96:
         disconnected = decoder.bool();
         break;
+      case 106:
+        report = readReaderReport(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -2081,6 +2300,7 @@ function readGroupMember(decoder: Decoder, end: number): GroupMember {
     joinedMs,
     silentMs,
     disconnected,
+    report,
   };
 }
 

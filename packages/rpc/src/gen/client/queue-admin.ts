@@ -17,6 +17,7 @@ import {
   readMapEntry,
   sint64Size,
   uint32Size,
+  uint64Size,
   writeMapEntry,
 } from '../../wire.ts';
 import {
@@ -30,6 +31,8 @@ import {
   ListGroupsRequestCodec,
   type ListGroupsResponse,
   ListGroupsResponseCodec,
+  type ReaderReport,
+  ReaderReportCodec,
   type ResetOffsetsRequest,
   ResetOffsetsRequestCodec,
   type ResetOffsetsResponse,
@@ -127,6 +130,8 @@ export interface QueueWorker {
   readonly clientId: string;
   readonly host: string;
   readonly topics: readonly string[];
+  /** Its last report. Absent: it has nothing to report, or is a client that sends none. */
+  readonly report: ReaderReport | undefined;
 }
 
 /** Creates a QueueWorker. Missing fields get proto3's default. */
@@ -135,6 +140,7 @@ export const queueWorker = (init: Partial<QueueWorker> = {}): QueueWorker => ({
   clientId: init.clientId ?? '',
   host: init.host ?? '',
   topics: init.topics ?? [],
+  report: init.report,
 });
 
 export const QueueWorkerCodec: MessageCodec<QueueWorker> = messageCodec(
@@ -149,6 +155,8 @@ function sizeQueueWorker(message: QueueWorker, encoder: Encoder): number {
   if (message.clientId !== '') size += 1 + encoder.stringSize(message.clientId);
   if (message.host !== '') size += 1 + encoder.stringSize(message.host);
   for (const item of message.topics) size += 1 + encoder.stringSize(item);
+  if (message.report !== undefined)
+    size += 1 + encoder.close(encoder.open(), ReaderReportCodec.size(message.report, encoder));
   return size;
 }
 
@@ -169,6 +177,11 @@ function writeQueueWorker(message: QueueWorker, encoder: Encoder): void {
     encoder.byte(34);
     encoder.string(item);
   }
+  if (message.report !== undefined) {
+    encoder.byte(42);
+    encoder.nested();
+    ReaderReportCodec.write(message.report, encoder);
+  }
 }
 
 function readQueueWorker(decoder: Decoder, end: number): QueueWorker {
@@ -176,6 +189,7 @@ function readQueueWorker(decoder: Decoder, end: number): QueueWorker {
   let clientId: string = '';
   let host: string = '';
   const topics: string[] = [];
+  let report: ReaderReport | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -191,12 +205,15 @@ function readQueueWorker(decoder: Decoder, end: number): QueueWorker {
       case 34:
         topics.push(decoder.string());
         break;
+      case 42:
+        report = ReaderReportCodec.read(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { memberId, clientId, host, topics };
+  return { memberId, clientId, host, topics, report };
 }
 
 export interface QueuePartition {
@@ -209,6 +226,8 @@ export interface QueuePartition {
   readonly held: number;
   /** Only those that the leader has read so far. */
   readonly delayed: number;
+  /** Set if the partition hands out no jobs, although some wait. */
+  readonly stall: QueueStall | undefined;
 }
 
 /** Creates a QueuePartition. Missing fields get proto3's default. */
@@ -219,6 +238,7 @@ export const queuePartition = (init: Partial<QueuePartition> = {}): QueuePartiti
   lag: init.lag,
   held: init.held ?? 0,
   delayed: init.delayed ?? 0,
+  stall: init.stall,
 });
 
 export const QueuePartitionCodec: MessageCodec<QueuePartition> = messageCodec(
@@ -235,6 +255,8 @@ function sizeQueuePartition(message: QueuePartition, encoder: Encoder): number {
   if (message.lag !== undefined) size += 1 + int64Size(message.lag);
   if (message.held !== 0) size += 1 + int64Size(message.held);
   if (message.delayed !== 0) size += 1 + int64Size(message.delayed);
+  if (message.stall !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeQueueStall(message.stall, encoder));
   return size;
 }
 
@@ -263,6 +285,11 @@ function writeQueuePartition(message: QueuePartition, encoder: Encoder): void {
     encoder.byte(48);
     encoder.int64(message.delayed);
   }
+  if (message.stall !== undefined) {
+    encoder.byte(58);
+    encoder.nested();
+    writeQueueStall(message.stall, encoder);
+  }
 }
 
 function readQueuePartition(decoder: Decoder, end: number): QueuePartition {
@@ -272,6 +299,7 @@ function readQueuePartition(decoder: Decoder, end: number): QueuePartition {
   let lag: number | undefined = undefined;
   let held: number = 0;
   let delayed: number = 0;
+  let stall: QueueStall | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -293,12 +321,136 @@ function readQueuePartition(decoder: Decoder, end: number): QueuePartition {
       case 48:
         delayed = decoder.int64();
         break;
+      case 58:
+        stall = readQueueStall(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, partition, startOffset, lag, held, delayed };
+  return { topic, partition, startOffset, lag, held, delayed, stall };
+}
+
+/**
+ * The job that holds up a partition: the leader keeps so many jobs behind it that it reads no further.
+ */
+export interface QueueStall {
+  /**
+   * `postponed`, `failing` (it waits for its retry), `holding` (a worker has it), or `unavailable` (its dead letter
+   * cannot be written).
+   */
+  readonly cause: string;
+  readonly forMs: number;
+  readonly offset: number;
+  /** The jobs that wait behind it, among those that the leader has read. */
+  readonly waiting: number;
+  /** When it comes again; ms since 1970. */
+  readonly deliverAtMs: number | undefined;
+  /** Who has it. It starts with the worker's member id. */
+  readonly holder: string | undefined;
+  /** The first 1,024 bytes. Absent also if the caller may not read the topic. */
+  readonly key: Uint8Array | undefined;
+}
+
+/** Creates a QueueStall. Missing fields get proto3's default. */
+export const queueStall = (init: Partial<QueueStall> = {}): QueueStall => ({
+  cause: init.cause ?? '',
+  forMs: init.forMs ?? 0,
+  offset: init.offset ?? 0,
+  waiting: init.waiting ?? 0,
+  deliverAtMs: init.deliverAtMs,
+  holder: init.holder,
+  key: init.key,
+});
+
+export const QueueStallCodec: MessageCodec<QueueStall> = messageCodec(
+  sizeQueueStall,
+  writeQueueStall,
+  readQueueStall,
+);
+
+function sizeQueueStall(message: QueueStall, encoder: Encoder): number {
+  let size = 0;
+  if (message.cause !== '') size += 1 + encoder.stringSize(message.cause);
+  if (message.forMs !== 0) size += 1 + uint64Size(message.forMs);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.waiting !== 0) size += 1 + int64Size(message.waiting);
+  if (message.deliverAtMs !== undefined) size += 1 + int64Size(message.deliverAtMs);
+  if (message.holder !== undefined) size += 1 + encoder.stringSize(message.holder);
+  if (message.key !== undefined) size += 1 + bytesSize(message.key);
+  return size;
+}
+
+function writeQueueStall(message: QueueStall, encoder: Encoder): void {
+  if (message.cause !== '') {
+    encoder.byte(10);
+    encoder.string(message.cause);
+  }
+  if (message.forMs !== 0) {
+    encoder.byte(16);
+    encoder.uint64(message.forMs);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.offset);
+  }
+  if (message.waiting !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.waiting);
+  }
+  if (message.deliverAtMs !== undefined) {
+    encoder.byte(40);
+    encoder.int64(message.deliverAtMs);
+  }
+  if (message.holder !== undefined) {
+    encoder.byte(50);
+    encoder.string(message.holder);
+  }
+  if (message.key !== undefined) {
+    encoder.byte(58);
+    encoder.bytes(message.key);
+  }
+}
+
+function readQueueStall(decoder: Decoder, end: number): QueueStall {
+  let cause: string = '';
+  let forMs: number = 0;
+  let offset: number = 0;
+  let waiting: number = 0;
+  let deliverAtMs: number | undefined = undefined;
+  let holder: string | undefined = undefined;
+  let key: Uint8Array | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        cause = decoder.string();
+        break;
+      case 16:
+        forMs = decoder.uint64();
+        break;
+      case 24:
+        offset = decoder.int64();
+        break;
+      case 32:
+        waiting = decoder.int64();
+        break;
+      case 40:
+        deliverAtMs = decoder.int64();
+        break;
+      case 50:
+        holder = decoder.string();
+        break;
+      case 58:
+        key = decoder.bytes();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { cause, forMs, offset, waiting, deliverAtMs, holder, key };
 }
 
 export interface QueueSetting {

@@ -23,6 +23,12 @@ import {
   writeMapEntry,
 } from '../../wire.ts';
 import { type ConsumedRecord, ConsumedRecordCodec } from '../client/fetch.ts';
+import {
+  type ReaderProblem,
+  ReaderProblemCodec,
+  type ReaderReport,
+  ReaderReportCodec,
+} from '../client/groups.ts';
 import { type RecordHeader, RecordHeaderCodec } from '../client/produce.ts';
 import type { Method } from '@relevo/base/ports';
 
@@ -912,12 +918,15 @@ export interface JoinQueueRequest {
   readonly subscription: QueueSubscription | undefined;
   /** Chosen by the worker, unique in the group. */
   readonly memberId: string;
+  /** Alone in a later message, and only after `takes_reports`. It holds until the next one. */
+  readonly report: ReaderReport | undefined;
 }
 
 /** Creates a JoinQueueRequest. Missing fields get proto3's default. */
 export const joinQueueRequest = (init: Partial<JoinQueueRequest> = {}): JoinQueueRequest => ({
   subscription: init.subscription,
   memberId: init.memberId ?? '',
+  report: init.report,
 });
 
 export const JoinQueueRequestCodec: MessageCodec<JoinQueueRequest> = messageCodec(
@@ -931,6 +940,8 @@ function sizeJoinQueueRequest(message: JoinQueueRequest, encoder: Encoder): numb
   if (message.subscription !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeQueueSubscription(message.subscription, encoder));
   if (message.memberId !== '') size += 1 + encoder.stringSize(message.memberId);
+  if (message.report !== undefined)
+    size += 1 + encoder.close(encoder.open(), ReaderReportCodec.size(message.report, encoder));
   return size;
 }
 
@@ -944,11 +955,17 @@ function writeJoinQueueRequest(message: JoinQueueRequest, encoder: Encoder): voi
     encoder.byte(18);
     encoder.string(message.memberId);
   }
+  if (message.report !== undefined) {
+    encoder.byte(26);
+    encoder.nested();
+    ReaderReportCodec.write(message.report, encoder);
+  }
 }
 
 function readJoinQueueRequest(decoder: Decoder, end: number): JoinQueueRequest {
   let subscription: QueueSubscription | undefined = undefined;
   let memberId: string = '';
+  let report: ReaderReport | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -958,12 +975,15 @@ function readJoinQueueRequest(decoder: Decoder, end: number): JoinQueueRequest {
       case 18:
         memberId = decoder.string();
         break;
+      case 26:
+        report = ReaderReportCodec.read(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { subscription, memberId };
+  return { subscription, memberId, report };
 }
 
 /** Sent when the worker has joined, and then every second. */
@@ -978,6 +998,8 @@ export interface JoinQueueResponse {
    * For the worker's log: settings of the queue that do not fit the subscription. Repeated in every message.
    */
   readonly warnings: readonly string[];
+  /** The broker accepts messages with a `report`. An older one would end the stream. */
+  readonly takesReports: boolean;
 }
 
 /** Creates a JoinQueueResponse. Missing fields get proto3's default. */
@@ -985,6 +1007,7 @@ export const joinQueueResponse = (init: Partial<JoinQueueResponse> = {}): JoinQu
   metadataIndex: init.metadataIndex ?? 0,
   settings: init.settings ?? [],
   warnings: init.warnings ?? [],
+  takesReports: init.takesReports ?? false,
 });
 
 export const JoinQueueResponseCodec: MessageCodec<JoinQueueResponse> = messageCodec(
@@ -999,6 +1022,7 @@ function sizeJoinQueueResponse(message: JoinQueueResponse, encoder: Encoder): nu
   for (const item of message.settings)
     size += 1 + encoder.close(encoder.open(), sizeJoinedSetting(item, encoder));
   for (const item of message.warnings) size += 1 + encoder.stringSize(item);
+  if (message.takesReports) size += 1 + 1;
   return size;
 }
 
@@ -1016,12 +1040,17 @@ function writeJoinQueueResponse(message: JoinQueueResponse, encoder: Encoder): v
     encoder.byte(26);
     encoder.string(item);
   }
+  if (message.takesReports) {
+    encoder.byte(32);
+    encoder.bool(message.takesReports);
+  }
 }
 
 function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse {
   let metadataIndex: number = 0;
   const settings: JoinedSetting[] = [];
   const warnings: string[] = [];
+  let takesReports: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1034,12 +1063,15 @@ function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse
       case 26:
         warnings.push(decoder.string());
         break;
+      case 32:
+        takesReports = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { metadataIndex, settings, warnings };
+  return { metadataIndex, settings, warnings, takesReports };
 }
 
 export interface JoinedSetting {
@@ -1957,6 +1989,8 @@ export interface LeaderWorkResponse {
    * until their locks end, and claim them at the next leader.
    */
   readonly isUnordered: boolean;
+  /** The jobs that hold up partitions of this leader, up to 10. Repeated in every message. */
+  readonly problems: readonly ReaderProblem[];
 }
 
 /** Creates a LeaderWorkResponse. Missing fields get proto3's default. */
@@ -1974,6 +2008,7 @@ export const leaderWorkResponse = (init: Partial<LeaderWorkResponse> = {}): Lead
   claims: init.claims ?? [],
   cancelled: init.cancelled ?? [],
   isUnordered: init.isUnordered ?? false,
+  problems: init.problems ?? [],
 });
 
 export const LeaderWorkResponseCodec: MessageCodec<LeaderWorkResponse> = messageCodec(
@@ -2006,6 +2041,8 @@ function sizeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder): 
   for (const item of message.cancelled)
     size += 1 + encoder.close(encoder.open(), sizeCancelledJob(item, encoder));
   if (message.isUnordered) size += 1 + 1;
+  for (const item of message.problems)
+    size += 2 + encoder.close(encoder.open(), ReaderProblemCodec.size(item, encoder));
   return size;
 }
 
@@ -2067,6 +2104,11 @@ function writeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder):
     encoder.byte(104);
     encoder.bool(message.isUnordered);
   }
+  for (const item of message.problems) {
+    encoder.varint(130);
+    encoder.nested();
+    ReaderProblemCodec.write(item, encoder);
+  }
 }
 
 function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkResponse {
@@ -2083,6 +2125,7 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
   const claims: ClaimAnswer[] = [];
   const cancelled: CancelledJob[] = [];
   let isUnordered: boolean = false;
+  const problems: ReaderProblem[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2128,6 +2171,9 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
       case 104:
         isUnordered = decoder.bool();
         break;
+      case 130:
+        problems.push(ReaderProblemCodec.read(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
@@ -2147,6 +2193,7 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
     claims,
     cancelled,
     isUnordered,
+    problems,
   };
 }
 
@@ -2263,7 +2310,8 @@ export interface QueuesService {
    */
   readonly work: Method<WorkRequest, WorkResponse, 'bidi'>;
   /**
-   * For SDKs, through any broker: the worker is a member of the group until the stream ends. Send one message.
+   * For SDKs, through any broker: the worker is a member of the group until the stream ends. Only the first
+   * message has a subscription.
    */
   readonly join: Method<JoinQueueRequest, JoinQueueResponse, 'bidi'>;
   /** For SDKs: the jobs of the partitions that this broker leads. Call Join first. */
