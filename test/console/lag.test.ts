@@ -73,6 +73,29 @@ test('a blocked group leads to its transaction, and reads on when that is aborte
   await running;
 });
 
+test('a member says why it is stalled, and a queue names the key that holds it up', async () => {
+  const key = '<b>acme</b>';
+  await site.fill(
+    'mails',
+    Array.from({ length: 9_100 }, () => ({ key, value: '' })),
+  );
+  await using worker = site.relevo.queue({ group: 'sender', topics: ['mails'], by: 'key' });
+  void worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
+  await using early = site.relevo.consumer({ group: 'early', topics: ['planned'] });
+  await early.start();
+  await page.goto('/groups/early/members');
+  await see(page, 'planned: the topic does not exist');
+  await see(page, /^stalled$/);
+  await expectAccessible();
+
+  await page.goto('/queues/sender');
+  await see(page, 'mails-0 at offset 0: the job is postponed');
+  await see(page, key);
+  await expectAccessible();
+  await visit(page, 'Show the record');
+  await page.waitForURL(/topics\/mails/);
+});
+
 test('a topic links to its groups, queues, applications and pipelines', async () => {
   await site.fill('orders', [{ key: 'k', value: '{}' }]);
   await site.fill('customers', []);

@@ -45,6 +45,45 @@ const timed = (records: readonly (readonly [partition: number, timestamp: number
     .join('\n');
 
 describe('queue', () => {
+  test('describe and doctor say what holds up a queue or a group, and keys stay text', async () => {
+    const client = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
+    try {
+      await ok(['topic', 'create', 'mails', '-p', '1']);
+      const key = 'acme\u202e';
+      await client
+        .producer()
+        .send(Array.from({ length: 9_100 }, () => ({ topic: 'mails', key, value: '' })));
+      const worker = client.queue({ group: 'sender', topics: ['mails'], by: 'key' });
+      void worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
+      await client.consumer({ group: 'early', topics: ['planned'] }).start();
+      const shows = (argv: readonly string[], text: RegExp): Promise<void> =>
+        vi.waitFor(async () => expect(await ok(argv)).toMatch(text), {
+          timeout: 40_000,
+          interval: 500,
+        });
+      await shows(
+        ['queue', 'describe', 'sender'],
+        /postponed for .*: mails-0 at offset 0.*\n  key "acme\\u202e", [\d,]+ jobs behind it/,
+      );
+      expect(await json(['queue', 'describe', 'sender'])).toMatchObject([
+        { partitions: [{ stall: { cause: 'postponed', offset: 0, key } }] },
+      ]);
+      for (const more of [[], ['--why']])
+        await shows(
+          ['group', 'describe', 'early', ...more],
+          /stalled:\n  missing-topic for .*: planned: /,
+        );
+      const { stdout } = await relevo(['doctor']);
+      expect(stdout).toMatch(/warn +readers +group early: missing-topic/);
+      expect(stdout).toMatch(/warn +readers +queue sender: postponed .* mails-0 at offset 0/);
+      expect(stdout).not.toContain('acme');
+    } finally {
+      await client.close();
+    }
+    await ok(['queue', 'delete', 'sender']);
+    await ok(['group', 'delete', 'early']);
+  }, 90_000);
+
   test('jobs are printed once, and a queue can be inspected and controlled', async () => {
     await ok(['topic', 'create', 'chores', '-p', '1']);
     await ok(['topic', 'create', 'chores-failed', '-p', '1']);

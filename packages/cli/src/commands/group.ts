@@ -15,6 +15,7 @@ import {
   withWatchOptions,
   type WatchOptions,
 } from '../group/overview.ts';
+import { keyJson } from '../group/problem-view.ts';
 import { noteTarget, showReset, topicOption, withResetOptions } from '../group/reset-command.ts';
 import type { Reset, ResetOptions } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
@@ -153,13 +154,6 @@ const groupJson = (group: DescribedGroup): object => ({
     }),
   })),
 });
-
-function keyJson(key: Buffer | undefined): object {
-  if (key === undefined) return { key: null };
-  const text = key.toString();
-  if (Buffer.from(text).equals(key)) return { key: text };
-  return { key: key.toString('base64'), keyEncoding: 'base64' };
-}
 
 async function showLag(
   context: CommandContext,

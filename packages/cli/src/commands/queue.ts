@@ -1,4 +1,5 @@
 /** `relevo queue`: shows queues and their jobs, and controls them. */
+import { printableCopy } from '@relevo/base/printable';
 import { Command } from 'commander';
 import type { Admin } from '@relevo/client';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
@@ -20,6 +21,7 @@ import {
   jobText,
   jobsTable,
   lagOf,
+  queueJson,
   lagsTable,
   queueText,
   settingsTable,
@@ -135,7 +137,11 @@ async function describeQueues(
   names: readonly string[],
 ): Promise<void> {
   const queues = await describeAll((await connect()).admin, names);
-  out.result(queues, (shown) => shown.map((queue) => queueText(queue, out.style)).join('\n\n'));
+  out.result(queues.map(queueJson), () =>
+    printableCopy(queues)
+      .map((queue) => queueText(queue, out.style))
+      .join('\n\n'),
+  );
 }
 
 async function showLag(

@@ -37,6 +37,7 @@ import type {
   Answerer,
   Facts,
   GivenFacts,
+  ReaderFacts,
   Sample,
   Service,
   ZoneFacts,
@@ -56,6 +57,7 @@ import {
   SAMPLING_MS,
 } from './limits.ts';
 import { readOnlyCopies } from './only-copies.ts';
+import { askReaders } from './readers.ts';
 import { recognise } from './recognise.ts';
 import { isNode } from './troubles.ts';
 import { hostAndPort, joined, resolveHost, tryConnection, type HostPort } from './reach.ts';
@@ -80,6 +82,8 @@ class Examination {
   readonly #deadline = new Deadline(RUN_MS);
   readonly #security: ConnectionSecurity;
   readonly #looks = new Map<string, Promise<AddressFacts>>();
+  /** The groups and queues are described once, through the first broker that answers. */
+  #readers: Promise<ReaderFacts> | undefined;
 
   constructor(security: ConnectionSecurity) {
     this.#security = security;
@@ -109,6 +113,10 @@ class Examination {
       );
       if ((cluster.answer?.underMinIsr ?? 0) > 0) await this.#askMinInSync(channel, metadata);
       const isControlled = (cluster.answer?.controllerId ?? -1) >= 0;
+      if (isControlled)
+        this.#readers ??= this.#over(address, (own) =>
+          askReaders(async (...call) => (await this.#ask(own, ...call)).answer),
+        );
       const activity = isControlled ? await this.#askActivity(channel) : undefined;
       const deleted = isControlled
         ? await this.#ask(channel, AdminService.listDeletedTopics, {})
@@ -136,6 +144,7 @@ class Examination {
         activity,
         deletedTopics: deleted.answer?.topics,
         schedules: schedules.answer?.schedules,
+        readers: await this.#readers,
         archive,
         mirrors: mirrors.answer?.mirrors,
         mirrorsFailure:

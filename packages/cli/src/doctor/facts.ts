@@ -6,10 +6,19 @@ import type {
   TopicDescription,
 } from '@relevo/rpc/gen/client/admin';
 import type { DescribeArchiveResponse } from '@relevo/rpc/gen/client/backups';
+import type { DescribeGroupResponse } from '@relevo/rpc/gen/client/groups';
 import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
+import type { DescribeQueueResponse } from '@relevo/rpc/gen/client/queue-admin';
 import type { ScheduleSummary } from '@relevo/rpc/gen/client/schedules';
 import type { MoveActivity } from '../moves/activity.ts';
+
+export interface ReaderFacts {
+  readonly groups: Map<string, DescribeGroupResponse>;
+  readonly queues: Map<string, DescribeQueueResponse>;
+  /** How many could not be described. */
+  readonly unexamined: number;
+}
 
 /** Result of a name lookup. */
 export type Resolution =
@@ -109,6 +118,8 @@ export interface GivenFacts {
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
   /** The schedules that the user may see. Undefined if they could not be listed. */
   readonly schedules?: readonly ScheduleSummary[] | undefined;
+  /** The groups and queues with members that the user may see. Undefined if no controller is active. */
+  readonly readers?: ReaderFacts | undefined;
   /** The object store's status, fetched at `atMs`. Undefined if no controller is active or the broker is too old. */
   readonly archive?:
     | {

@@ -25,6 +25,7 @@ export type Check =
   | 'deleted-topics'
   | 'expiry'
   | 'schedules'
+  | 'readers'
   | 'archive'
   | 'mirrors'
   | 'listeners'

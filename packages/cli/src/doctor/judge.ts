@@ -10,6 +10,7 @@ import { judgeLoad } from './judge-load.ts';
 import { judgeMirrors } from './judge-mirrors.ts';
 import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
+import { judgeReaders } from './judge-readers.ts';
 import { judgeSchedules } from './judge-schedules.ts';
 import { judgeCertificates, judgeDeadLetters, judgeRights } from './judge-security.ts';
 import { judgeAdvertised, judgeGiven, judgeNames } from './judge-addresses.ts';
@@ -32,6 +33,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeDeletedTopics(facts),
   ...judgeExpiry(facts),
   ...judgeSchedules(facts),
+  ...judgeReaders(facts),
   ...judgeArchive(facts),
   ...judgeMirrors(facts),
   ...judgeListeners(facts),

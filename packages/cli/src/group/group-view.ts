@@ -13,9 +13,11 @@ import {
   totalLag,
   type ReportedLag,
 } from '@relevo/domain/group-lag';
+import { problemsOf } from '@relevo/domain/reader-report';
 import { table } from '../output.ts';
 import type { Style } from '../style.ts';
 import { count, durationText, plural } from '../units.ts';
+import { reportLines, reportNotes } from './problem-view.ts';
 
 /** How many characters of a member's UUID are shown. That is enough to tell the members of a group apart. */
 const ID_LENGTH = 8;
@@ -30,6 +32,7 @@ export function groupText(group: DescribedGroup, nowMs: number, style: Style): s
     headline(group, style),
     membersTable(group, nowMs, style),
     partitionsTable(group, style),
+    ...problemLines(group, style),
     ...stallLines(group, nowMs, style),
     ...blockedLines(group, nowMs, style),
     missedText(group, style),
@@ -76,7 +79,7 @@ function shortId(memberId: string): string {
   return uuid === undefined ? memberId : `${name}${uuid.slice(0, ID_LENGTH)}`;
 }
 
-function memberNote({ isDisconnected, owned, target }: DescribedMember): string {
+function memberNote({ isDisconnected, owned, target, report }: DescribedMember): string {
   if (isDisconnected) return 'connection lost: it is removed soon, unless it returns';
   const has = new Set(owned.map(partitionKey));
   const should = new Set(target.map(partitionKey));
@@ -85,6 +88,7 @@ function memberNote({ isDisconnected, owned, target }: DescribedMember): string 
   const parts = [
     ...(extra > 0 ? [`must give up ${extra}`] : []),
     ...(missing > 0 ? [`waits for ${missing}`] : []),
+    ...reportNotes(report),
   ];
   return parts.join(', ');
 }
@@ -133,6 +137,9 @@ function blockedLines({ partitions }: DescribedGroup, nowMs: number, style: Styl
   });
 }
 
+const problemLines = ({ members }: DescribedGroup, style: Style): string[] =>
+  members.flatMap((member) => reportLines(nameOf(member), member.report, style));
+
 /** Describes each stalled group member, with the records at which it is stuck. */
 export function stallLines(group: DescribedGroup, nowMs: number, style: Style): string[] {
   const stalled = new Map<string, DescribedGroupPartition[]>();
@@ -155,7 +162,10 @@ export function stallLines(group: DescribedGroup, nowMs: number, style: Style): 
       records.length === 1
         ? records.join('')
         : `at one or more of these records:\n  ${records.join('\n  ')}`;
-    return `${style.red(`${who} has been stalled for ${forText}`)}, although it is alive: ${where}\nLook for a handler that hangs or keeps failing, or a missing commit.\nRelevo's SDK names the record at which a consumer hangs: search the member's log for "processing a record takes long".`;
+    const fact = `${style.red(`${who} has been stalled for ${forText}`)}, although it is alive: ${where}`;
+    if (problemsOf(group.members.filter((each) => each.memberId === memberId)).length > 0)
+      return fact;
+    return `${fact}\nLook for a handler that hangs or keeps failing, or a missing commit.\nRelevo's SDK names the record at which a consumer hangs: search the member's log for "processing a record takes long".`;
   });
 }
 
@@ -173,7 +183,7 @@ function missedText({ partitions }: DescribedGroup, style: Style): string {
   return `${style.yellow('retention has deleted records that the group had not read:')} ${where}`;
 }
 
-function keyText(key: Buffer): string {
+export function keyText(key: Buffer): string {
   const text = key.toString();
   const isText = Buffer.from(text).equals(key) && !/\p{Cc}/u.test(text);
   const shown = isText ? JSON.stringify(text) : `0x${key.toString('hex')}`;
@@ -198,6 +208,7 @@ export function whyText(group: DescribedGroup, nowMs: number, style: Style): str
   return [
     headline(group, style),
     partitions.join('\n') || 'It has no partitions.',
+    ...problemLines(group, style),
     ...stallLines(group, nowMs, style),
     ...blockedLines(group, nowMs, style),
     length === 0
@@ -266,6 +277,8 @@ export interface GroupLag {
   readonly blockedPartitions: number;
   /** The names of the open transactions that the group waits for. */
   readonly blockedBy: readonly string[];
+  /** The cause of the main problem that the members report. */
+  readonly cause: string | undefined;
 }
 
 export function lagOf({ group, state, members, partitions }: DescribedGroup): GroupLag {
@@ -275,6 +288,7 @@ export function lagOf({ group, state, members, partitions }: DescribedGroup): Gr
     state,
     members: members.length,
     ...total,
+    cause: problemsOf(members)[0]?.cause,
     stalledPartitions,
     unknownPartitions: partitions.filter(({ lag }) => lag === undefined).length,
     blockedBy: blockers(partitions).map(
@@ -286,10 +300,11 @@ export function lagOf({ group, state, members, partitions }: DescribedGroup): Gr
 export const lagsTable = (lags: readonly GroupLag[], style: Style): string =>
   table(
     ['group', 'state', 'members', 'lag', 'behind by', ''],
-    lags.map(({ group, state, members, stalledPartitions, blockedBy, ...lag }) => [
+    lags.map(({ group, state, members, stalledPartitions, blockedBy, cause, ...lag }) => [
       ...[group, stateText(state, style), members, ...lagCells(lag)],
       [
         ...(stalledPartitions > 0 ? [style.red(`${stalledPartitions} stalled`)] : []),
+        ...(cause === undefined || cause === 'transaction' ? [] : [style.red(cause)]),
         ...blockedBy.map((name) => style.red(`blocked by transaction ${printable(name)}`)),
         ...(lag.uncommittedPartitions > 0
           ? [`no commit yet in ${plural(lag.uncommittedPartitions, 'partition')}`]

@@ -1,6 +1,19 @@
 /** Formats the output of `relevo queue`: share groups (queues) and their records (jobs). */
 import { printable } from '@relevo/base/printable';
-import type { DescribedQueueSetting, JobStatus, PeekedJob } from '@relevo/client';
+import type {
+  DescribedQueuePartition,
+  DescribedQueueSetting,
+  JobStatus,
+  PeekedJob,
+} from '@relevo/client';
+import { keyText } from '../group/group-view.ts';
+import {
+  keyJson,
+  problemLine,
+  reportLines,
+  reportNotes,
+  stallAdvice,
+} from '../group/problem-view.ts';
 import { table } from '../output.ts';
 import { bytesJson } from '../record-json.ts';
 import type { Style } from '../style.ts';
@@ -66,8 +79,13 @@ export function queueText(queue: CountedQueue, style: Style): string {
   if (dead !== '') parts.push(dead);
   for (const { warning } of settings) if (warning) parts.push(`warning: ${warning}`);
   if (workers.length > 0) {
-    const rows = workers.map(({ memberId, host, topics }) => [memberId, host, topics.join(',')]);
-    parts.push(table(['worker', 'host', 'topics'], rows, style));
+    const rows = workers.map(({ memberId, host, topics, report }) => [
+      memberId,
+      host,
+      topics.join(','),
+      reportNotes(report).join(', '),
+    ]);
+    parts.push(table(['worker', 'host', 'topics', ''], rows, style));
   }
   if (partitions.length > 0) {
     const rows = partitions.map((one) => [
@@ -82,8 +100,38 @@ export function queueText(queue: CountedQueue, style: Style): string {
       table(['topic', 'partition', 'start', 'unfinished', 'held', 'delayed'], rows, style),
     );
   }
+  parts.push(
+    ...partitions.flatMap((partition) => stallLines(partition, style)),
+    ...workers.flatMap(({ memberId, report }) => reportLines(memberId, report, style)),
+  );
   return [...parts, settingsTable(settings, style)].join('\n\n');
 }
+
+/** Names the job that holds up a partition, and its key. */
+function stallLines({ topic, partition, stall }: DescribedQueuePartition, style: Style): string[] {
+  if (stall === undefined) return [];
+  const { key, waiting, deliverAtMs, holder } = stall;
+  const facts = [
+    ...(key === undefined ? [] : [`key ${keyText(key)}`]),
+    `${plural(waiting, 'job')} behind it`,
+    ...(deliverAtMs === undefined ? [] : [`comes again at ${new Date(deliverAtMs).toISOString()}`]),
+    ...(holder === undefined ? [] : [`held by ${holder}`]),
+  ];
+  const head = style.red(`${topic}-${partition} hands out no jobs:`);
+  return [
+    [head, problemLine({ ...stall, topic, partition }), facts.join(', '), stallAdvice(stall)].join(
+      '\n  ',
+    ),
+  ];
+}
+
+export const queueJson = (queue: CountedQueue): object => ({
+  ...queue,
+  partitions: queue.partitions.map(({ stall, ...partition }) => ({
+    ...partition,
+    ...(stall !== undefined && { stall: { ...stall, ...keyJson(stall.key) } }),
+  })),
+});
 
 export const settingsTable = (settings: readonly DescribedQueueSetting[], style: Style): string =>
   table(

@@ -1,11 +1,12 @@
 /** Shows stream applications, for `streams list` and `streams describe`. */
-import type { DescribedGroup } from '@relevo/client';
+import type { DescribedGroup, ReaderReport } from '@relevo/client';
 import { totalLag, type TotalLag } from '@relevo/domain/group-lag';
 import { partitionTimes } from '@relevo/domain/stream-times';
 import type { PartitionTime } from '@relevo/domain/stream-times';
 import { addressOf, applicationState, topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { lagCells, nameOf } from '../group/group-view.ts';
+import { reportLines } from '../group/problem-view.ts';
 import { table } from '../output.ts';
 import type { Style } from '../style.ts';
 import { durationText, plural } from '../units.ts';
@@ -25,6 +26,7 @@ export interface Summary extends Lag {
     readonly partitions: number;
     /** The version of the topology that this instance runs. Only instances with the newest one get partitions. */
     readonly topologyEpoch: number;
+    readonly report?: ReaderReport | undefined;
   }[];
 }
 
@@ -44,6 +46,7 @@ export const summaryOf = (id: string, group: DescribedGroup | undefined): Summar
     address: addressOf(member.memberId) ?? null,
     partitions: member.owned.length,
     topologyEpoch: topologyEpochOf(member.memberId),
+    report: member.report,
   })),
   ...lagIn(group?.partitions),
 });
@@ -93,6 +96,7 @@ export function descriptionText(
         partitions,
       ]),
     ),
+    ...instances.flatMap(({ name, report }) => reportLines(name, report, style)),
     ...section(
       ['topic', 'lag', 'behind by'],
       sources.map((source) => [source.topic, ...cellsOf(source)]),

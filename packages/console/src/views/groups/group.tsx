@@ -9,7 +9,16 @@ import { Empty, Loaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { count, duration, time } from '../../lib/format.ts';
 import { navigate, pathTo, recordPath } from '../../lib/router.ts';
-import { LAG_COLUMN, LAG_TIME_COLUMN, LagCharts, LagNotices, lagStats, stateOf } from './lag.tsx';
+import {
+  causeIn,
+  LAG_COLUMN,
+  LAG_TIME_COLUMN,
+  LagCharts,
+  LagNotices,
+  lagStats,
+  stateOf,
+} from './lag.tsx';
+import { REPORT_COLUMN } from './reports.tsx';
 import { ResetGroup } from './reset-group.tsx';
 
 type Description = Output<'describeGroup'>;
@@ -38,7 +47,7 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
     <Page
       title={name}
       above={[['Groups', '/groups']]}
-      status={data && <State name={stateOf(data)} />}
+      status={data && <State name={stateOf({ ...data, cause: causeIn(data) })} />}
       actions={data && actions}
     >
       <Loaded query={query}>
@@ -156,6 +165,7 @@ function Members({ members, partitions }: Description): VNode {
         ),
         column.figure('Joined', (row) => row.joinedMs, time),
         column.figure('Silent for', (row) => row.silentMs, duration),
+        REPORT_COLUMN,
       ]}
     />
   );

@@ -11,11 +11,14 @@ import { Chart } from '../../components/chart.tsx';
 import type { Column } from '../../components/columns.tsx';
 import { Notice } from '../../components/states.tsx';
 import { count, duration, plural, short, time, trend, UNKNOWN } from '../../lib/format.ts';
+import { causeOf, ReportNotices } from './reports.tsx';
 
 export type GroupLag = Pick<
   Output<'describeGroup'>,
   'partitions' | 'history' | 'lagPerSecond' | 'caughtUpInMs'
 >;
+
+type Members = Pick<Output<'describeGroup'>, 'members'>;
 
 const PLACES_SHOWN = 3;
 
@@ -39,17 +42,25 @@ export const LAG_TIME_COLUMN: Column<ReportedLag> = {
 };
 
 /** Returns a group's status label: a problem such as `stalled` if there is one, otherwise its Kafka state. */
-export function stateOf(group: ReportedLag & { readonly state: string }): string {
+export function stateOf(
+  group: ReportedLag & { readonly state: string; readonly cause?: string | undefined },
+): string {
   if (group.stalls) return 'stalled';
   if (group.blockedPartitions) return 'blocked';
+  if (group.cause !== undefined) return 'stalled';
   return group.uncommittedPartitions && group.state === 'Stable' ? 'commits missing' : group.state;
 }
 
+/** Returns the cause of a problem that one of the members reports. */
+export const causeIn = ({ members }: Members): string | undefined =>
+  members.map(causeOf).find(Boolean);
+
 /** Explains why a group makes no progress, and why its lag is not exact. */
-export function LagNotices({ partitions }: GroupLag): VNode {
+export function LagNotices({ partitions, members }: GroupLag & Members): VNode {
   const { stalls, uncommittedPartitions, unavailablePartitions } = totalLag(partitions);
   return (
     <>
+      <ReportNotices members={members} />
       {blockers(partitions).map(({ transactionalId: id, producerId, sinceMs, places }) => (
         <Notice tone="warning">
           Blocked by the transaction{' '}

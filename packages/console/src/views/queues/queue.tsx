@@ -8,8 +8,9 @@ import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
 import { Empty, Loaded, Needs, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, sum } from '../../lib/format.ts';
+import { count, plural, sum, time } from '../../lib/format.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
+import { causeOf, ProblemText, REPORT_COLUMN, ReportNotices } from '../groups/reports.tsx';
 import { DeadLetters } from '../topics/dead-letters.tsx';
 import { Jobs } from './jobs.tsx';
 import { DeadLetterBadge, QueueState } from './queues.tsx';
@@ -41,7 +42,10 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
       status={
         data && (
           <>
-            <QueueState {...data} state={isPaused ? 'paused' : data.state} />
+            <QueueState
+              {...data}
+              state={isPaused ? 'paused' : isStalled(data) ? 'stalled' : data.state}
+            />
             <DeadLetterBadge {...data} queue={name} />
           </>
         )
@@ -56,6 +60,8 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
                 Some leaders did not answer, so their jobs are not counted.
               </Notice>
             )}
+            <Stalls {...queue} />
+            <ReportNotices members={queue.workers} />
             {queue.deadLetters?.reason && (
               <Notice tone="warning">
                 Dead letters may be missing from the count: {queue.deadLetters.reason}.
@@ -101,6 +107,35 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
         )}
       </Loaded>
     </Page>
+  );
+}
+
+const isStalled = ({ partitions, workers }: Description): boolean =>
+  partitions.some(({ stall }) => stall) || workers.some(causeOf);
+
+/** Names the job that holds up each stalled partition, and its key. */
+function Stalls({ partitions }: Description): VNode {
+  return (
+    <>
+      {partitions.map(
+        ({ topic, partition, stall }) =>
+          stall && (
+            <Notice key={`${topic}-${partition}`} tone="warning">
+              A partition hands out no jobs,{' '}
+              <ProblemText {...stall} topic={topic} partition={partition} />
+              <br />
+              {stall.key !== undefined && (
+                <>
+                  Its key is <code>{stall.key}</code>.{' '}
+                </>
+              )}
+              It has {plural(stall.waiting, 'job')} behind it
+              {stall.deliverAtMs !== undefined && `, and comes again at ${time(stall.deliverAtMs)}`}
+              {stall.holder !== undefined && `, and is held by ${stall.holder}`}.
+            </Notice>
+          ),
+      )}
+    </>
   );
 }
 
@@ -165,6 +200,7 @@ function Workers({ workers }: Description): VNode {
         column.text('Client', (row) => row.clientId),
         column.text('Host', (row) => row.host),
         column.prose('Topics', (row) => row.topics.join(', ')),
+        REPORT_COLUMN,
       ]}
     />
   );

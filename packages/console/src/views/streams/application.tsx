@@ -19,6 +19,7 @@ import { pathTo } from '../../lib/router.ts';
 import {
   LAG_COLUMN,
   LagCharts,
+  causeIn,
   lagIn,
   LagNotices,
   lagStats,
@@ -45,7 +46,13 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
       above={[['Streams', '/streams']]}
       status={
         query.data && (
-          <State name={stateOf({ ...query.data, state: applicationState(query.data.state) })} />
+          <State
+            name={stateOf({
+              ...query.data,
+              cause: causeIn(query.data),
+              state: applicationState(query.data.state),
+            })}
+          />
         )
       }
       actions={query.data && <a href={pathTo('groups', id)}>Partitions and rebalances</a>}

@@ -1,0 +1,45 @@
+/** Reports the groups and queues that do not move. It names no key, because its output is often shared. */
+import { printable } from '@relevo/base/printable';
+import { problemsOf } from '@relevo/domain/reader-report';
+import type { DescribeGroupResponse } from '@relevo/rpc/gen/client/groups';
+import type { DescribeQueueResponse } from '@relevo/rpc/gen/client/queue-admin';
+import { problemLine, stallAdvice } from '../group/problem-view.ts';
+import { plural } from '../units.ts';
+import type { Facts } from './facts.ts';
+import { trouble, well, type Finding } from './findings.ts';
+
+export function judgeReaders({ given }: Facts): Finding[] {
+  const readers = given.find((each) => each.readers)?.readers;
+  if (readers === undefined) return [];
+  const { groups, queues, unexamined } = readers;
+  const rest = `${plural(unexamined, 'group')} with members not examined, for lack of time or rights`;
+  return [
+    ...[...groups].flatMap(([name, group]) => finding('group', name, whyGroupStands(group))),
+    ...[...queues].flatMap(([name, queue]) => finding('queue', name, whyQueueStands(queue))),
+    ...(unexamined > 0 ? [well('readers', 'cluster', rest)] : []),
+  ];
+}
+
+function finding(kind: 'group' | 'queue', name: string, why: string | undefined): Finding[] {
+  if (why === undefined) return [];
+  const subject = `${kind} ${printable(name)}`;
+  const change = `see: relevo ${kind} describe ${printable(name)}`;
+  return [trouble('warn', 'readers', subject, { found: printable(why), change })];
+}
+
+/** Prefers what the members report. Of Kafka's clients, only the brokers' view is known. */
+function whyGroupStands({ members, partitions }: DescribeGroupResponse): string | undefined {
+  const [problem] = problemsOf(members);
+  if (problem !== undefined) return problemLine(problem);
+  const at = partitions.find(({ stall, blockedBy }) => stall ?? blockedBy);
+  if (at === undefined) return undefined;
+  const where = `${at.topic}-${at.partition} at offset ${at.stall?.offset ?? at.blockedBy?.firstOffset}`;
+  return `${where}: ${at.stall ? 'its member is alive, but commits nothing' : 'blocked by an open transaction'}`;
+}
+
+function whyQueueStands({ workers, partitions }: DescribeQueueResponse): string | undefined {
+  const [problem] = problemsOf(workers);
+  if (problem !== undefined) return problemLine(problem);
+  const at = partitions.find(({ stall }) => stall);
+  return at?.stall && `${problemLine({ ...at, ...at.stall })}; ${stallAdvice(at.stall)}`;
+}
