@@ -5,7 +5,7 @@ test('the trend is that of the last minute, and a silent leader is no progress',
   const history = new LagHistory();
   const at = (seconds: number, lag?: number) => {
     history.record(
-      [{ group: 'g', partitions: [{ topic: 't', lag, log: lag && {} }] }],
+      [{ group: 'g', members: [], partitions: [{ topic: 't', lag, log: lag && {} }] }],
       1000 * seconds,
     );
     return history.groups.get('g');

@@ -120,9 +120,9 @@ test(
     async (scene) => {
       const { client, world, cluster } = scene;
       await scene.write(4);
-      const { promise: mended, resolve: mend } = deferred();
+      const mended = deferred();
       const handler = async ({ partition, offset }): Promise<void> => {
-        if (partition === 1 && offset === 1) await mended;
+        if (partition === 1 && offset === 1) await mended.promise;
       };
       const reading = { topics: ['jobs'], from: 'earliest' } as const;
       void client.consumer({ group: 'group', ...reading }).run({ handler });
@@ -147,7 +147,7 @@ test(
       await cluster.stop((await client.admin.describeGroup('group')).coordinator);
       await world.sleep(3_000);
       expect(await problems()).toMatchObject([hanging, hanging]);
-      mend();
+      mended.resolve();
       await world.sleep(8_000);
       expect(await problems()).toEqual([undefined, undefined]);
     },
