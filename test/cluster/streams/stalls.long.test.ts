@@ -70,6 +70,11 @@ describe.concurrent('a stream application', () => {
     expect(client.health().isLive).toBe(true);
     expect(client.health({ hangingMs: 30_000 })).toMatchObject({ isLive: false, isReady: false });
     expect(JSON.stringify([client.health(), client.metrics()])).not.toMatch(/alice|"key"/);
+    const reported = await until('its report at the brokers', async () => {
+      const [member] = (await relevo.admin.describeGroup(call)).members;
+      return member?.report?.problems[0];
+    });
+    expect(reported).toMatchObject({ cause: 'hanging', call, topic: call, offset: 1 });
   });
 
   test('names a global table whose deserializer hangs', LONG, async () => {

@@ -19,17 +19,15 @@ const alarms = (scene: QueueWorld): string[] =>
   );
 
 const writeOneKey = ({ client }: QueueWorld, count: number, more = {}) =>
-  client
-    .producer()
-    .send(
-      upTo(count).map((n) => ({
-        topic: 'jobs',
-        partition: 0,
-        key: 'acme',
-        value: `${n}`,
-        ...more,
-      })),
-    );
+  client.producer().send(
+    upTo(count).map((n) => ({
+      topic: 'jobs',
+      partition: 0,
+      key: 'acme',
+      value: `${n}`,
+      ...more,
+    })),
+  );
 
 const inMs = ({ world }: QueueWorld, ms: number): number =>
   Math.ceil(WALL_EPOCH_MS + world.nowMs + ms);
