@@ -3,7 +3,7 @@ import { Relevo, serializers } from '@relevo/client';
 import { streams } from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { until } from '../../lib/wait.ts';
+import { pause, until } from '../../lib/wait.ts';
 
 let cluster;
 let relevo: Relevo;
@@ -155,6 +155,40 @@ describe.concurrent('a stream application', () => {
       await reports(undefined);
       expect(client.health().isReady).toBe(true);
     }
+  });
+
+  test('has no problem while instances restart in turn and a backlog shrinks', LONG, async () => {
+    await relevo.admin.createTopic({ topic: 'rolling', partitions: 4 });
+    const keys = Array.from({ length: 400 }, (_, n) => `k${n}`);
+    await relevo.producer(json).send(keys.map((key) => ({ topic: 'rolling', key, value: 1 })));
+    const build = (app) =>
+      app
+        .stream('rolling')
+        .mapAsync((value) => pause(25).then(() => value), { concurrency: 1 })
+        .groupByKey()
+        .count('n');
+    const all = [await launch('rolling', build)];
+    const problems: unknown[] = [];
+    const probe = (): void => {
+      for (const { client } of all)
+        problems.push(...client.health().readers.flatMap((each) => each.problems));
+    };
+    const probing = setInterval(probe, 50);
+    try {
+      for (const round of [0, 1, 2]) {
+        all.push(await launch('rolling', build));
+        await all[round + 1].app.ready();
+        await all[round].app.close();
+        expect(all[round].client.health().readers).toEqual([]);
+      }
+      await until('no lag', async () => {
+        const { partitions } = await relevo.admin.describeGroup('rolling');
+        return partitions.length === 4 && partitions.every(({ lag }) => lag === 0);
+      });
+    } finally {
+      clearInterval(probing);
+    }
+    expect(problems).toEqual([]);
   });
 
   /** Lets an application count the three records, and closes it. Returns the name of its changelog. */

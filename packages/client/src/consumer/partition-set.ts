@@ -19,7 +19,7 @@ import type { Figures } from '../figures.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
 import { ReadingActivity } from '../health/activity.ts';
 import { withProblem } from '../health/failures.ts';
-import type { Call } from '../health/pending-calls.ts';
+import { SCHEMA_LOOKUP } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
@@ -76,8 +76,6 @@ export type MakeItem<Key, Value, Item> = (
   reader: PartitionReader,
   view: RecordView,
 ) => Item;
-
-const SCHEMA: Call = { call: 'the lookup of a schema', cause: 'unavailable' };
 
 export class PartitionSet<Key, Value> {
   readonly activity: ReadingActivity;
@@ -386,7 +384,10 @@ export class PartitionSet<Key, Value> {
       return decode === undefined ? record : Object.assign(record, decode());
     } catch (error) {
       if (isSchemaPending(error)) {
-        this.activity.track({ ...SCHEMA, topic, partition, offset: view.offset }, error.loading);
+        this.activity.track(
+          { ...SCHEMA_LOOKUP, topic, partition, offset: view.offset },
+          error.loading,
+        );
         this.#suspend(reader, error.loading, 'repeat');
       } else this.#onInvalid(reader, view, error);
       return undefined;

@@ -15,6 +15,8 @@ export interface Call extends Place {
 /** A call that takes this long is reported as hanging. It is half the default of `group.stall.ms`. */
 export const SLOW_MS = 30_000;
 
+export const SCHEMA_LOOKUP: Call = { call: 'the lookup of a schema', cause: 'unavailable' };
+
 export class PendingCalls {
   readonly #clock: Clock;
   readonly #pending = new Set<{ readonly at: Call; readonly sinceMs: number; isTaken: boolean }>();

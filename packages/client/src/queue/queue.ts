@@ -24,8 +24,8 @@ import { withTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
-import { withWork } from '../health/pending-calls.ts';
 import { Reporter } from '../health/reporter.ts';
+import { PendingCalls, SCHEMA_LOOKUP, withWork } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
@@ -68,6 +68,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #feed: JobFeed;
   #membership: QueueMembership | undefined;
   readonly #watch: JobWatch;
+  readonly #calls: PendingCalls;
   readonly #stacks = new ErrorStacks();
   readonly #settingsWatch: SettingsWatch;
   readonly #context: JobContext<Key, Value>;
@@ -97,6 +98,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.memberId = memberId;
     this.#settings = settings;
     this.#watch = new JobWatch(settings.group, ports);
+    this.#calls = new PendingCalls(ports.clock);
     this.#deps = deps;
     this.#settingsWatch = new SettingsWatch(ports.logger);
     this.#settingsWatch.heard(settings, { settings: [], warnings: [] });
@@ -207,7 +209,9 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     ];
     const state = queue.#membership?.hasJoined === true ? 'idle' : 'starting';
     // A handler can outlast its job's lock, and a loop can go on without acknowledging its job.
-    return withWork(withWork({ state, problems }, oldestMs), queue.#feed.oldestMs);
+    return queue.#calls.addTo(
+      withWork(withWork({ state, problems }, oldestMs), queue.#feed.oldestMs),
+    );
   }
 
   /**
@@ -341,7 +345,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     loading.then(end, (error: unknown) => {
       if (!this.#isClosing) this.#fail(callError(this.#name, error));
     });
-    await wait.promise;
+    const { partition, offset } = held.record;
+    await this.#calls.track(
+      { ...SCHEMA_LOOKUP, topic: held.topic, partition, offset },
+      wait.promise,
+    );
     held.renewal = 'manual';
     this.#schemaWaits.delete(end);
   }

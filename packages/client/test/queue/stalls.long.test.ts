@@ -234,6 +234,37 @@ test(
 );
 
 test(
+  'an idle member that is cut off from its coordinator alone says so',
+  queueScenario(
+    async (scene) => {
+      const { cluster, world } = scene;
+      const { client, queue } = await scene.worker('a');
+      await queue.close();
+      await client.consumer(SOURCE).start();
+      const { coordinator } = await scene.client.admin.describeGroup('crew');
+      await client.close();
+      const others = cluster.ids.filter((id) => id !== coordinator);
+      await scene.client.admin.createTopic({ topic: 'quiet', assignment: [others] });
+      const cut = await scene.worker('cut');
+      await cut.queue.close();
+      void cut.client.consumer({ ...SOURCE, topics: ['quiet'] }).run({ handler() {} });
+      await world.sleep(5_000);
+      world.network.setBlocked(cluster.hostOf(coordinator), 'cut', true);
+      await world.sleep(55_000);
+      expect(cut.client.health()).toMatchObject({
+        isLive: true,
+        isReady: false,
+        readers: [
+          { problems: [{ cause: 'unavailable', message: expect.stringMatching(/coordinator/) }] },
+        ],
+      });
+    },
+    3,
+    SETTINGS,
+  ),
+);
+
+test(
   'no reader has a problem while brokers and members restart in turn',
   queueScenario(
     async (scene) => {
