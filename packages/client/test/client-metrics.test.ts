@@ -74,7 +74,7 @@ test.each([Registry.PROMETHEUS_CONTENT_TYPE, Registry.OPENMETRICS_CONTENT_TYPE])
       ]) {
         expect(text.split('\n')).toContain(line);
       }
-      expect(await registry.getMetricsAsJSON()).toHaveLength(11);
+      expect(await registry.getMetricsAsJSON()).toHaveLength(13);
       registry.resetMetrics();
       await client.close();
       expect(await registry.metrics()).toContain('relevo_client_connected{client_id="relevo"} 1');

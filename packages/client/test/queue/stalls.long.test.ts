@@ -226,10 +226,12 @@ test(
     void client.queue(SOURCE).run({ handler: (job) => job.release({ delayMs: 100_000 }) });
     await scene.write(4);
     await scene.world.sleep(40_000);
-    expect(client.health().readers.map(({ name: _, ...rest }) => rest)).toEqual([
+    const { readers } = client.health();
+    expect(readers).toMatchObject([
       { state: 'paused', problems: [] },
       { state: 'idle', problems: [] },
     ]);
+    expect(readers.flatMap(({ oldestUnfinishedMs }) => oldestUnfinishedMs ?? [])).toEqual([]);
   }),
 );
 
