@@ -52,7 +52,7 @@ test.each(historySeeds(8, 0))('history %i', (seed) =>
       };
       const flushes: Promise<void>[] = [];
       for (let step = 0; step < 60; step++) {
-        const [topic = '', partition] = [others[below(others.length)], below(PARTITIONS)];
+        const [topic, partition] = [others[below(others.length)], below(PARTITIONS)];
         const action = below(10);
         if (action < 2) stalled.add(nameOf(topic, partition));
         else if (action < 3) stalled.delete(nameOf(topic, partition));
