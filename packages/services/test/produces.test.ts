@@ -6,7 +6,7 @@ import { Access, CLUSTER } from '#compiled/core/access';
 import { ProduceWindow } from '#compiled/core/produce-window';
 import { ProducerGate } from '#compiled/core/producer-gate';
 import { Produces } from '#compiled/core/produces';
-import { HELD_BYTES_MAX, assertRoomInAll } from '#compiled/relay/plain-queue';
+import { HELD_BYTES_MAX, Held, assertRoomInAll } from '#compiled/relay/plain-queue';
 import { expect, test } from 'vitest';
 
 const LIMIT = 10_000;
@@ -179,8 +179,11 @@ test('a stuck partition pauses the heavy producers of other partitions only for 
 });
 
 test('a relay that large writes have filled still takes small ones, up to a limit', () => {
-  const write = (heldBytes: number, bytes: number) => () =>
-    assertRoomInAll({ bytes: heldBytes }, [{ records: [], bytes }]);
+  const write = (heldBytes: number, bytes: number) => () => {
+    const held = new Held();
+    held.add('orders', heldBytes);
+    assertRoomInAll(held, 'orders', [{ records: [], bytes }]);
+  };
   expect(write(HELD_BYTES_MAX, 100)).not.toThrow();
   expect(write(HELD_BYTES_MAX, 100_000)).toThrow('try again later');
   expect(write(1.125 * HELD_BYTES_MAX, 100)).toThrow('try again later');

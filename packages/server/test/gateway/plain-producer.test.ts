@@ -158,6 +158,25 @@ describe('while a partition has no leader', () => {
       expect(refused.length).toBe(90 - Math.floor(HELD_BYTES_MAX / 1_001_000));
     }));
 
+  test('a stalled topic that has reached that limit leaves room for other topics', () =>
+    withOrders([1], async (world, client) => {
+      await world.boot(2);
+      world.createTopic(
+        'wide',
+        Array.from({ length: 6 }, () => [2]),
+      );
+      world.fence(2);
+      await world.world.sleep(50);
+      const sender = new PlainSender(world, client);
+      const large = ['x'.repeat(1_000_000)];
+      const stalled = Array.from({ length: 70 }, () =>
+        sender.outcome('wide', large, { timeoutMs: 1000 }),
+      );
+      expect(await stalled.at(-1)).toMatch(/^THROTTLED: this broker has/);
+      expect(await sender.outcome('orders', large)).toBe('acknowledged');
+      await Promise.all(stalled);
+    }));
+
   test('each call waits for its own timeout, also if it shares a batch with others', () =>
     withOrders([1], async (world, client) => {
       const sender = new PlainSender(world, client);

@@ -5,7 +5,7 @@
  * a batch twice.
  */
 import { ApiError } from '@relevo/base/errors';
-import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
+import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { LiveTopic } from '@relevo/controller/image';
@@ -157,7 +157,7 @@ export class PlainProducer {
     numbers: CallNumbers,
   ): Promise<Written> {
     const lane = this.#lane(topic, portion.partition);
-    assertRoomInAll(this.#held, [portion]);
+    assertRoomInAll(this.#held, topic.name, [portion]);
     lane.queue.assertRoomFor([portion]);
     lane.queue.hold(portion);
     try {
@@ -231,7 +231,7 @@ export class PlainProducer {
   /** Adds a request's records to their partitions' write queues. If any queue is full, throws and adds none. */
   #enqueue(topic: LiveTopic, call: Call, records: readonly PlainRecord[]): Enqueued[] {
     const portions = this.#portions(topic, records);
-    assertRoomInAll(this.#held, portions);
+    assertRoomInAll(this.#held, topic.name, portions);
     for (const partition of new Set(portions.map((each) => each.partition))) {
       const own = portions.filter((each) => each.partition === partition);
       this.#lane(topic, partition).queue.assertRoomFor(own);
@@ -263,7 +263,7 @@ export class PlainProducer {
     let lane = this.#lanes.get(key);
     if (lane === undefined) {
       const { id: topicId, name } = topic;
-      const queue = new JobQueue(partitionName(name, partition), this.#held);
+      const queue = new JobQueue(name, partition, this.#held);
       const writer = this.writerFor(topic, partition, this.#deps.leaders);
       lane = { key, topicId, queue, writer, busy: false };
       this.#lanes.set(key, lane);

@@ -8,6 +8,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
 import { limitFor } from '../core/producer-gate.ts';
 import { takeJobs } from './plain-jobs.ts';
 import type { Job } from './plain-jobs.ts';
@@ -17,6 +18,10 @@ export const PARTITION_JOBS_MAX = 10_000;
 export const PARTITION_BYTES_MAX: number = 16 * 1024 * 1024;
 /** Limit for the bytes of records that wait on this broker, for all partitions together. */
 export const HELD_BYTES_MAX: number = 64 * 1024 * 1024;
+/** Topics that hold little may go on up to this size, so that a stalled topic does not stop them. */
+const RESERVE_END_BYTES = 1.25 * HELD_BYTES_MAX;
+/** A topic holds little if it has at most this part of what is left of that reserve. */
+const RESERVE_PART_MAX = 1 / 4;
 /** The estimated memory overhead of a queued job, and of each of its records. */
 const JOB_BYTES = 512;
 const RECORD_BYTES = 128;
@@ -26,12 +31,25 @@ type Weight = Pick<Job, 'records' | 'bytes'>;
 const costOf = ({ records, bytes }: Weight): number =>
   JOB_BYTES + records.length * RECORD_BYTES + bytes;
 
-/** Counts the bytes of records that are queued or in flight, for all partitions together. */
+/** Counts the bytes of records that are queued or in flight, for all partitions together and for each topic. */
 export class Held {
   bytes = 0;
+  readonly #byTopic = new Map<string, number>();
+
+  bytesOf(topic: string): number {
+    return this.#byTopic.get(topic) ?? 0;
+  }
+
+  add(topic: string, bytes: number): void {
+    this.bytes += bytes;
+    const sum = this.bytesOf(topic) + bytes;
+    if (sum === 0) this.#byTopic.delete(topic);
+    else this.#byTopic.set(topic, sum);
+  }
 }
 
 export class JobQueue {
+  readonly #topic: string;
   readonly #name: string;
   readonly #all: Held;
   #queue: Job[] = [];
@@ -39,9 +57,10 @@ export class JobQueue {
   #jobs = 0;
   #bytes = 0;
 
-  /** `name` is the partition's name. `all` is the broker-wide byte counter that all partitions' queues share. */
-  constructor(name: string, all: Held) {
-    this.#name = name;
+  /** `all` is the broker-wide byte counter that all partitions' queues share. */
+  constructor(topic: string, partition: number, all: Held) {
+    this.#topic = topic;
+    this.#name = partitionName(topic, partition);
     this.#all = all;
   }
 
@@ -71,7 +90,7 @@ export class JobQueue {
   hold(weight: Weight): void {
     this.#jobs += 1;
     this.#bytes += costOf(weight);
-    this.#all.bytes += costOf(weight);
+    this.#all.add(this.#topic, costOf(weight));
   }
 
   /**
@@ -109,15 +128,17 @@ export class JobQueue {
     for (const job of jobs) {
       this.#jobs -= 1;
       this.#bytes -= costOf(job);
-      this.#all.bytes -= costOf(job);
+      this.#all.add(this.#topic, -costOf(job));
     }
   }
 }
 
 /** Throws THROTTLED if these writes would exceed the broker-wide limit on bytes that wait for partition leaders. */
-export function assertRoomInAll(held: Held, more: readonly Weight[]): void {
+export function assertRoomInAll(held: Held, topic: string, more: readonly Weight[]): void {
   const bytes = more.reduce((sum, each) => sum + costOf(each), held.bytes);
   if (held.bytes === 0 || bytes <= limitFor(bytes - held.bytes, HELD_BYTES_MAX)) return;
+  const topicBytes = held.bytesOf(topic) + bytes - held.bytes;
+  if (topicBytes <= (RESERVE_END_BYTES - held.bytes) * RESERVE_PART_MAX) return;
   throw new ApiError(
     'THROTTLED',
     `this broker has ${held.bytes} bytes of records waiting for partition leaders, the limit is ` +
