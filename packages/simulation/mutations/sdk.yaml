@@ -88,7 +88,7 @@
   edits:
     - file: client/src/producer/buffer-space.ts
       right: |-
-        if (this.#usedBytes + bytes <= this.#commonBytes) return true;
+        if (this.hasCommonRoom(bytes)) return true;
       wrong: |-
         if (this.#usedBytes > 0) return this.#usedBytes + bytes <= this.#sizeBytes;
   caughtBy: { scenario: drills, profile: stalled-topic, seed: 1 }

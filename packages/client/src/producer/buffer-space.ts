@@ -39,8 +39,13 @@ export class BufferSpace {
     return this.#usedBytes >= this.#sizeBytes;
   }
 
+  /** Whether a record fits, whichever partition it is for. */
+  hasCommonRoom(bytes: number): boolean {
+    return this.#usedBytes + bytes <= this.#commonBytes;
+  }
+
   hasRoom(usage: BufferUsage, bytes: number): boolean {
-    if (this.#usedBytes + bytes <= this.#commonBytes) return true;
+    if (this.hasCommonRoom(bytes)) return true;
     const freeBytes = this.#sizeBytes - this.#usedBytes;
     if (usage.bytes === 0 ? freeBytes > 0 : usage.bytes + bytes <= freeBytes * PART_OF_FREE_MAX)
       return true;

@@ -125,7 +125,8 @@ export class WaitingRoom {
 
   /** Whether a new record for this partition must wait for room in the buffer. */
   mustWait(writer: PartitionWriter, record: PreparedRecord): boolean {
-    const queues = this.#byWriter.size > 0 ? this.#byWriter.get(writer) : undefined;
+    if (this.#bytes === 0 && this.#space.hasCommonRoom(roughSize(record))) return false;
+    const queues = this.#byWriter.get(writer);
     if (queues !== undefined && queues.all.records.size > 0) return true;
     return this.#blockedIn(writer, queues, record) !== undefined;
   }
