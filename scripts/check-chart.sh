@@ -14,9 +14,9 @@ check() {
   shift
   for version in 1.29 1.33; do
     "$helm" template orders relevo --namespace shop --kube-version "$version.0" "$@" >"$out/$name.yaml"
-    # ServiceMonitor and PrometheusRule belong to the Prometheus operator, so Kubernetes has no
+    # The monitors and PrometheusRule belong to the Prometheus operator, so Kubernetes has no
     # schemas for them.
-    awk 'BEGIN { RS = "---\n"; ORS = "---\n" } !/kind: (ServiceMonitor|PrometheusRule)/' "$out/$name.yaml" \
+    awk 'BEGIN { RS = "---\n"; ORS = "---\n" } !/kind: (ServiceMonitor|PodMonitor|PrometheusRule)/' "$out/$name.yaml" \
       >"$out/$name-$version.yaml"
     "$validate" --strict --quiet --kubernetes-version "$version" "$out/$name-$version.yaml"
   done

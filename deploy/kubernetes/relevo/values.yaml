@@ -185,7 +185,7 @@ serviceAccount:
   annotations: {}
 
 metrics:
-  # Requires the Prometheus operator.
+  # Requires the Prometheus operator. With workers for connectors, it also adds a PodMonitor.
   serviceMonitor:
     enabled: false
     interval: 15s

@@ -2,7 +2,8 @@
  * The chart as Flux and Argo CD render it. Neither runs here: each test checks the output of the
  * real helm for a mistake that the users of other charts have reported.
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +12,8 @@ import { expect, onTestFinished, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 import { fromConda, required } from '../../interop/install.ts';
 import { ROOT } from '../../lib/paths.ts';
+import { freePorts } from '../../lib/ports.ts';
+import { serve } from '../connect/by-hand.ts';
 
 const [HELM] = required('helm', fromConda('kubernetes-helm', 'bin/helm'));
 const CHART = join(ROOT, 'deploy/kubernetes/relevo');
@@ -81,6 +84,30 @@ test('no variable stands twice, which server-side apply would refuse', () => {
     const [container] = podsOf(ofKind(kind, all))[0].spec.containers;
     expect(container.env.filter(({ name }) => env.some((one) => one.name === name))).toEqual(env);
   }
+});
+
+test("a worker's probes go by its answers, and pass for an image that opens no port", async () => {
+  const [container] = podsOf(ofKind('Deployment'))[0].spec.containers;
+  expect(container.command).toHaveLength(4);
+  expect(container.env).toContainEqual({ name: 'RELEVO_CONNECT_HTTP', value: '9094' });
+  const open = await serve(({ url }, answer) => answer.writeHead(url === '/healthz' ? 200 : 503).end());
+  const [closed] = await freePorts(1);
+  const exitCode = async ({ exec }, port) => {
+    const [, ...words] = exec.command.map((word) => word.replace('9094', port));
+    return (await once(spawn(process.execPath, words), 'exit'))[0];
+  };
+  const codes = [open, closed].flatMap((port) =>
+    [container.livenessProbe, container.readinessProbe].map((probe) => exitCode(probe, port)),
+  );
+  expect(await Promise.all(codes)).toEqual([0, 1, 0, 0]);
+});
+
+test('workers are scraped under a job that the alerts do not take for a cluster', () => {
+  const { selector, podMetricsEndpoints } = ofKind('PodMonitor')[0].spec;
+  const [{ metadata, spec }] = podsOf(ofKind('Deployment'));
+  expect(metadata.labels).toMatchObject(selector.matchLabels);
+  expect(spec.containers[0].ports).toMatchObject([{ name: podMetricsEndpoints[0].port }]);
+  expect(podMetricsEndpoints[0].relabelings[0].replacement).toBe('connect/2027/orders');
 });
 
 test('objects name their namespace, because Kustomize does not add it', () => {
