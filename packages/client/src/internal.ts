@@ -13,6 +13,7 @@ export { ErrorStacks } from './handlers/error-stacks.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
 export { withWait } from './health/activity.ts';
 export type { Wait } from './health/activity.ts';
+export { partOf } from './health/health-check.ts';
 export type { Activity } from './health/health.ts';
 export { errorKind, withProblem } from './health/failures.ts';
 export { PendingCalls, SLOW_MS, placeText, slowCall, withWork } from './health/pending-calls.ts';

@@ -1,17 +1,19 @@
 /** Tests what a pipeline needs, and sends a few records through its transform. Writes nothing. */
+import { once } from 'node:events';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { Relevo, RightPattern } from '@relevo/client';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { SinkRecord } from './connector.ts';
 import { RefusedError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';
-import { transformed } from './pipeline/user-code.ts';
+import type { Data } from './pipeline/user-code.ts';
 import { bufferOf, textOf } from './values.ts';
 import { readTopic } from './read-topic.ts';
 import { Converter } from './worker/conversion.ts';
 import { SourceEncoder } from './worker/schemas.ts';
 import { completed } from './worker/source-output.ts';
 import { applyPosition } from './worker/source-task.ts';
+import { Transformer } from './worker/transformer.ts';
 
 const STEP_MS = 60_000;
 
@@ -30,8 +32,6 @@ export interface Checked {
   /** The rights that the pipeline needs in Relevo and that its user lacks. */
   readonly missingRights?: { readonly user: string; readonly rights: readonly RightPattern[] };
 }
-
-type Data = string | Uint8Array | null;
 
 /** Tests a pipeline on `sample` records without writing anything, and then closes its connector. */
 export async function checkPipeline(
@@ -79,7 +79,12 @@ class Check {
   }
 
   step<Result>(run: (signal: AbortSignal) => Promise<Result>): Promise<Result | undefined> {
-    return run(AbortSignal.timeout(STEP_MS)).catch((error: unknown) => this.note('failed', error));
+    const signal = AbortSignal.timeout(STEP_MS);
+    // The user's code may ignore the signal, so do not wait for it.
+    const late = once(signal, 'abort').then(() => {
+      throw new Error(`the connector or the transform has not returned in ${STEP_MS / 1000} s`);
+    });
+    return Promise.race([run(signal), late]).catch((error: unknown) => this.note('failed', error));
   }
 
   /** Reads the source's committed positions. A failure is only a warning, so the rest of the check still runs. */
@@ -100,16 +105,17 @@ class Check {
   }
 
   async sampleSource(pipeline: SourcePipeline, count: number, signal: AbortSignal): Promise<void> {
-    const { connector, transform } = pipeline;
+    const [{ connector }, transformer] = [pipeline, Transformer.of(pipeline, signal)];
     const results = [];
     for (const record of (await connector.sample?.(count, signal)) ?? []) {
       try {
         const given = completed(pipeline, record, Date.now());
-        const result = transform === undefined ? given : await transformed(transform, given);
+        const result = transformer === undefined ? given : await transformer.run(given);
         if (result === undefined) this.note('ok', 'the transform drops a record');
         else if (isTopicName(result.topic)) results.push(result);
         else throw new Error(`${JSON.stringify(result.topic)} is not a topic name`);
       } catch (error) {
+        if (transformer?.isInterruption(error)) throw error;
         this.#refused(error);
       }
     }

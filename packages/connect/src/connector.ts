@@ -42,6 +42,11 @@ export interface Source<Position = unknown> extends Connector {
   /** If set, the source runs only on the machine with this name, and its positions belong to that machine. */
   readonly host?: string;
   /**
+   * A promise that `read` yields a batch at least this often, an empty one if there is nothing new. A much
+   * longer silence is then reported as a stall. Without it, a poll that hangs looks like an idle source.
+   */
+  readonly pollIntervalMs?: number;
+  /**
    * Yields batches of records, resuming after the committed `positions`. It must return soon after
    * `signal` is aborted. Returning without an abort means that all data is read, and ends the
    * pipeline.

@@ -16,3 +16,6 @@ export const isFatal = (error: unknown): boolean =>
 
 export const isRefusal = (error: unknown): boolean =>
   error instanceof Error && error.name === 'RefusedError';
+
+/** The HTTP statuses with which a service asks for patience. They say nothing about the record. */
+export const BUSY_STATUSES: ReadonlySet<unknown> = new Set([429, 503]);

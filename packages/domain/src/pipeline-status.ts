@@ -1,4 +1,5 @@
 /** The status and position topics of a `relevo connect` pipeline. Their names begin with the pipeline's id. */
+import { mainCauseFirst, type StallCause } from '@relevo/base/stall-causes';
 
 export const GROUP_SUFFIX = '.connect';
 /** The name suffix of the compacted topic in which a source connector saves how far it has read. */
@@ -16,6 +17,7 @@ export interface TaskStatus {
   readonly task: string;
   /** The host name and process id of the worker that runs the task. */
   readonly worker: string;
+  /** A stalled task stays `running` here, because earlier versions drop a status whose state they do not know. */
   readonly state: 'running' | 'retrying' | 'failed' | 'stopped' | 'done';
   readonly position?: string | undefined;
   readonly lag?:
@@ -27,6 +29,20 @@ export interface TaskStatus {
       }
     | undefined;
   readonly progress?: { readonly done: number; readonly total: number } | undefined;
+  /** How long the task's oldest unfinished work had been waiting at `atMs`. Missing if there is none. */
+  readonly oldestUnfinishedMs?: number | undefined;
+  /** Why the task does not move, as in the SDK's `health()`. It never quotes a key or a value. */
+  readonly problem?:
+    | {
+        readonly cause: StallCause;
+        readonly message: string;
+        readonly forMs?: number;
+        readonly call?: string;
+        readonly topic?: string;
+        readonly partition?: number;
+        readonly offset?: number;
+      }
+    | undefined;
   /** The number of records that this worker has processed since it took over the task. */
   readonly records: number;
   readonly deadLetters: number;
@@ -37,15 +53,19 @@ export interface TaskStatus {
 
 /**
  * The task states, in order of precedence for the state of the whole pipeline. `lost` means that
- * the task's worker has died or hangs, and no other has taken over.
+ * the task's worker has died or hangs, and no other has taken over. `stalled` means that it
+ * is running, but has a `problem`.
  */
-const STATES = ['retrying', 'running', 'failed', 'lost', 'stopped', 'done'] as const;
+const STATES = ['retrying', 'stalled', 'running', 'failed', 'lost', 'stopped', 'done'] as const;
 
 export interface CurrentTask extends Omit<TaskStatus, 'state'> {
   readonly state: (typeof STATES)[number];
 }
 
-export interface PipelineStatus extends Pick<TaskStatus, 'lag' | 'progress' | 'lastError'> {
+export interface PipelineStatus extends Pick<
+  TaskStatus,
+  'lag' | 'progress' | 'lastError' | 'oldestUnfinishedMs' | 'problem'
+> {
   readonly id: string;
   /** The pipeline's connector and direction, such as `postgres-in`. Undefined until a task has reported its status. */
   readonly kind: string | undefined;
@@ -56,7 +76,12 @@ export interface PipelineStatus extends Pick<TaskStatus, 'lag' | 'progress' | 'l
 }
 
 interface Group {
-  readonly members: readonly { memberId: string; silentMs: number; isDisconnected: boolean }[];
+  readonly members: readonly {
+    memberId: string;
+    silentMs: number;
+    isDisconnected: boolean;
+    report?: { problems: readonly { cause: string; topic?: string | undefined }[] } | undefined;
+  }[];
   readonly partitions: readonly {
     topic: string;
     partition: number;
@@ -82,14 +107,17 @@ export function pipelineStatus(
 ): PipelineStatus {
   const live = members.filter((each) => !each.isDisconnected && each.silentMs < STATUS_REPEAT_MS);
   const latest = new Map([...values].flatMap(parseStatus).map((status) => [status.task, status]));
-  const tasks = [...latest.values()].map((status): CurrentTask => {
-    const isSink = status.direction === 'sink';
+  const tasks = [...latest.values()].map((stored): CurrentTask => {
+    const isSink = stored.direction === 'sink';
     const place = partitions.find(
-      ({ topic, partition }) => !isSink || `${topic}-${partition}` === status.task,
+      ({ topic, partition }) => !isSink || `${topic}-${partition}` === stored.task,
     );
     const isOwned = live.some(({ memberId }) => memberId === place?.memberId);
-    const state =
-      !isOwned && ['running', 'retrying'].includes(status.state) ? 'lost' : status.state;
+    const status = isOwned
+      ? stored
+      : { ...stored, oldestUnfinishedMs: undefined, problem: undefined };
+    const reported = status.state === 'running' && status.problem ? 'stalled' : status.state;
+    const state = !isOwned && ['running', 'retrying'].includes(reported) ? 'lost' : reported;
     // Prefer the lag that the brokers report for a sink, even if it is only an upper bound. But if
     // a running worker has not committed an offset yet, use the more accurate lag that it reports.
     if (isSink && place?.maxLag && (place.lag !== undefined || !isOwned))
@@ -100,6 +128,15 @@ export function pipelineStatus(
   });
   const [first] = tasks.sort((a, b) => a.task.localeCompare(b.task, 'en', { numeric: true }));
   const lags = tasks.flatMap(({ lag }) => lag ?? []);
+  // A topic that does not exist has no task, so only the group knows of it.
+  const missing = live
+    .flatMap(({ report }) => report?.problems ?? [])
+    .flatMap(({ cause, topic = '' }): NonNullable<TaskStatus['problem']>[] =>
+      cause === 'missing-topic'
+        ? [{ cause, topic, message: `topic "${topic}" does not exist` }]
+        : [],
+    );
+  const ages = tasks.flatMap(({ oldestUnfinishedMs }) => oldestUnfinishedMs ?? []);
   return {
     id,
     kind:
@@ -114,6 +151,8 @@ export function pipelineStatus(
       amount: lags.reduce((sum, { amount }) => sum + amount, 0),
     },
     progress: first?.progress,
+    oldestUnfinishedMs: ages.length > 0 ? Math.max(...ages) : undefined,
+    problem: tasks.flatMap(({ problem }) => problem ?? []).sort(mainCauseFirst)[0] ?? missing[0],
     lastError: tasks.flatMap(({ lastError }) => lastError ?? []).sort((a, b) => b.atMs - a.atMs)[0],
     tasks,
   };
@@ -128,12 +167,16 @@ function parseStatus(json: string): TaskStatus[] {
       lag = { amount: 0, unit: 'ms' },
       progress = { done: 0, total: 0 },
       lastError = { message: '', atMs },
+      oldestUnfinishedMs = 0,
+      problem = { cause: '', message: '', forMs: 0 },
     } = status;
     const isValid =
       STATES.includes(state) &&
       ['records', 'bytes', 'ms'].includes(lag.unit) &&
       [kind, task, worker, position, lastError.message].every((each) => typeof each === 'string') &&
       [records, deadLetters, lag.amount, progress.done, progress.total].every(Number.isFinite) &&
+      [problem.cause, problem.message].every((each) => typeof each === 'string') &&
+      [oldestUnfinishedMs, problem.forMs ?? 0].every(Number.isFinite) &&
       [atMs, lastError.atMs].every((ms) => Number.isFinite(ms) && ms < 8e15);
     return isValid ? [status] : [];
   } catch {

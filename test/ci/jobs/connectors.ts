@@ -20,6 +20,9 @@ export const CONNECTORS: readonly Job[] = [
     about: about('postgres'),
     needs: ['postgresql', 'history'],
   }),
+  tests('long-connector-stalls', [75, 0.4], 'long test/cluster/connect/stalls', {
+    about: [...about('http'), 'packages/cli/src/connect/'],
+  }),
   tests('long-cassandra', [90, 0.6], 'long test/cluster/connect/cassandra', {
     about: about('cassandra'),
     needs: ['java', 'postgresql'],

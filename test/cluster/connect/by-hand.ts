@@ -64,14 +64,21 @@ export async function holdingProxy(target: number, text: string) {
 /** An address that moves, as a name or a load balancer does in a failover. Open connections stay where they are. */
 export async function movingAddress(target: number) {
   const [port] = await freePorts(1);
+  const sockets = [];
   const server = createServer((near) => {
     const far = connect(target, '127.0.0.1');
+    sockets.push(near, far);
     near.on('error', () => undefined).on('close', () => far.destroy());
     far.on('error', () => undefined).on('close', () => near.destroy());
     near.pipe(far).pipe(near);
   }).listen(port, '127.0.0.1');
   onTestFinished(() => void server.close());
-  return { host: `127.0.0.1:${port}`, moveTo: (next: number) => void (target = next) };
+  return {
+    host: `127.0.0.1:${port}`,
+    moveTo: (next: number) => void (target = next),
+    /** Lets the open connections fall silent, as when a machine loses power. */
+    silence: () => sockets.splice(0).forEach((socket) => socket.unpipe()),
+  };
 }
 
 /** An HTTP server that never closes a connection. Returns its port. */

@@ -13,7 +13,7 @@ describe.skipIf(postgresPrograms() === undefined)('a failover of PostgreSQL', ()
   beforeAll(async () => {
     [primary, standby] = await Promise.all([startPostgres(), startPostgres()]);
     for (const server of [primary, standby])
-      for (const table of ['frozen', 'moved', 'origin'])
+      for (const table of ['frozen', 'moved', 'origin', 'silent'])
         await server.query(`CREATE TABLE ${table} (id int PRIMARY KEY)`);
     const [{ data_directory: data }] = await standby.query('SHOW data_directory');
     writeFileSync(join(data, 'standby.signal'), '');
@@ -58,6 +58,20 @@ describe.skipIf(postgresPrograms() === undefined)('a failover of PostgreSQL', ()
     await untilLogged(/"moved"[^}]*read-only transaction/);
     address.moveTo(primary.port);
     await untilRows('moved', 1);
+  });
+
+  test('the source notices connections that have fallen silent, and goes on', async () => {
+    const address = await movingAddress(primary.port);
+    const { statuses } = await stage.start({
+      name: 'silent',
+      topic: 'silent',
+      source: { kind: 'postgres', url: urlOf(address), tables: 'silent', timeout: '3s' },
+    });
+    await until('the stream', () => statuses.at(-1)?.position?.startsWith('LSN'));
+    address.silence();
+    await primary.query('INSERT INTO silent VALUES (1)');
+    expect(await stage.read('silent', 1)).toHaveLength(1);
+    await untilLogged(/"silent"[^}]*has not answered/);
   });
 
   test('the source waits at a standby, and does not take its slot for lost', async () => {

@@ -90,7 +90,9 @@ test("a worker's probes go by its answers, and pass for an image that opens no p
   const [container] = podsOf(ofKind('Deployment'))[0].spec.containers;
   expect(container.command).toHaveLength(4);
   expect(container.env).toContainEqual({ name: 'RELEVO_CONNECT_HTTP', value: '9094' });
-  const open = await serve(({ url }, answer) => answer.writeHead(url === '/healthz' ? 200 : 503).end());
+  const open = await serve(({ url }, answer) =>
+    answer.writeHead(url === '/healthz' ? 200 : 503).end(),
+  );
   const [closed] = await freePorts(1);
   const exitCode = async ({ exec }, port) => {
     const [, ...words] = exec.command.map((word) => word.replace('9094', port));

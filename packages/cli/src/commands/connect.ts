@@ -49,11 +49,15 @@ export function connectCommand(host: Host): Command {
     .action(action(host, check));
   withFile('run', 'run the pipelines until Ctrl-C. Several workers share the work')
     .option(...HOST)
+    .option(
+      '--http <[host:]port>',
+      'serve /healthz, /readyz and /metrics there (RELEVO_CONNECT_HTTP)',
+    )
     .action(action(host, run));
   connect
     .command('status')
     .description(
-      'show position, lag and last error; exit code 1 if a pipeline is retrying, failed or lost',
+      'show position, lag and last error; exit code 1 if a pipeline is stalled, retrying, failed or lost',
     )
     .argument('[pipeline]', 'a name, or a YAML file (default: all)')
     .action(action(host, status));

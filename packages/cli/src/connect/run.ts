@@ -6,17 +6,34 @@ import type { CommandContext } from '../context.ts';
 import { LINE_EVERY_MS } from '../moves/following.ts';
 import type { Output } from '../output.ts';
 import { failing, library, localPipelines, type FileOptions } from './pipelines.ts';
+import { serveProbes, type Probed } from './probes.ts';
 import { progressText } from './status.ts';
 
 export async function run(
   context: CommandContext,
   file: string,
-  options: FileOptions,
+  options: FileOptions & { readonly http?: string },
 ): Promise<void> {
   context.host.runAsService?.();
+  const address = options.http ?? context.host.env['RELEVO_CONNECT_HTTP'];
+  const probed: Probed = { pipelines: new Map() };
+  const stopProbes = address ? await serveProbes(address, probed) : undefined;
+  try {
+    await runAll(context, await localPipelines(context, file, options), options, probed);
+  } finally {
+    stopProbes?.();
+  }
+}
+
+async function runAll(
+  context: CommandContext,
+  pipelines: readonly Pipeline[],
+  options: FileOptions,
+  probed: Probed,
+): Promise<void> {
   const { runPipeline } = await library();
-  const pipelines = await localPipelines(context, file, options);
-  const relevo = await context.waitForCluster();
+  for (const { id } of pipelines) probed.pipelines.set(id, undefined);
+  const relevo = (probed.relevo = await context.waitForCluster());
   for (const { logger } of pipelines) {
     relevo.on('disconnected', (status) => {
       if (status.state === 'disconnected')
@@ -33,6 +50,7 @@ export async function run(
     return runPipeline(relevo, pipeline, {
       ...(options.host !== undefined && { host: options.host }),
       signal: stopping.signal,
+      onStart: (tasks) => probed.pipelines.set(pipeline.id, tasks),
       onStatus: (status) => show(pipeline, status),
     });
   });

@@ -46,7 +46,7 @@ async function idsOf(context: CommandContext, which: string | undefined): Promis
 }
 
 const isAiling = ({ state }: PipelineStatus): boolean =>
-  ['retrying', 'failed', 'lost'].includes(state);
+  ['retrying', 'stalled', 'failed', 'lost'].includes(state);
 
 function statusText(pipeline: PipelineStatus, style: Style): string {
   const { id, kind = 'no tasks yet', state, workers, tasks, progress, lastError } = pipeline;
@@ -56,19 +56,32 @@ function statusText(pipeline: PipelineStatus, style: Style): string {
     task.worker,
     task.position ?? '-',
     lagText(task),
+    task.oldestUnfinishedMs === undefined ? '-' : durationText(task.oldestUnfinishedMs),
     task.records,
     task.deadLetters,
   ]);
   return [
     `${style.bold(id)} (${kind}): ${isAiling(pipeline) ? style.red(state) : state}, ${plural(workers, 'worker')}`,
     rows.length > 0 &&
-      table(['task', 'state', 'worker', 'position', 'lag', 'records', 'dead letters'], rows, style),
+      table(
+        ['task', 'state', 'worker', 'position', 'lag', 'unfinished for', 'records', 'dead letters'],
+        rows,
+        style,
+      ),
+    ...new Set(
+      [...tasks, pipeline].flatMap(({ problem }) =>
+        problem ? printable(problemText(problem)) : [],
+      ),
+    ),
     progress && `first copy ${progressText(progress)}`,
     lastError && `last error or warning, at ${isoTime(lastError.atMs)}: ${lastError.message}`,
   ]
     .filter(Boolean)
     .join('\n');
 }
+
+const problemText = ({ message, cause, forMs }: NonNullable<TaskStatus['problem']>): string =>
+  `${message} (${cause}${forMs === undefined ? '' : `, for ${durationText(forMs)}`})`;
 
 function lagText({ lag }: Pick<TaskStatus, 'lag'>): string {
   if (lag === undefined) return '-';

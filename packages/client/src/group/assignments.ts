@@ -44,6 +44,8 @@ export interface AssignmentEvents {
   busy?(): readonly BusyRecords[];
   /** Returns all that `health()` knows of this member, for its coordinator. */
   reported(): Activity;
+  /** Returns the names of partitions whose commit is put off on purpose. They are reported like paused ones. */
+  uncommitted?(): readonly string[];
 }
 
 type Listeners = Pick<GroupConsumerOptions<never, never>, 'onAssigned' | 'onRevoked' | 'onLost'>;
@@ -113,7 +115,10 @@ export class Assignments<Key, Value> {
     const reporter = new Reporter(deps.ports.clock, {
       activity: () => events.reported(),
       paused: () =>
-        [...this.#ownerships.keys()].filter(({ isPaused }) => isPaused).map(({ name }) => name),
+        [...this.#ownerships.keys()]
+          .filter(({ isPaused }) => isPaused)
+          .map(({ name }) => name)
+          .concat(events.uncommitted?.() ?? []),
     });
     this.membership = new Membership(
       { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },

@@ -46,6 +46,8 @@ export interface TransactionalMemberOptions {
   readonly onGap?: (gap: Gap) => void;
   /** The library's own work, for health checks. While it is `working` or has problems, no record counts as unread. */
   readonly activity?: () => Activity;
+  /** The names of the partitions that move, but whose commit the library puts off. Brokers do not count them as stalled. */
+  readonly uncommitted?: () => readonly string[];
   readonly onAssigned: () => void;
   /** Called when partitions are revoked. Their positions can be committed until it resolves; then others get them. */
   readonly onRevoked: () => Promise<void>;
@@ -83,7 +85,7 @@ export class TransactionalMember {
   /** Created through `memberFactoryOf`. */
   constructor(options: TransactionalMemberOptions, deps: MemberDeps) {
     const { group, topics, onData } = options;
-    deps.onOpened(this, () => this.#activity());
+    deps.onOpened(this, () => this.activity());
     this.id = `${options.name}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
     this.logger = deps.ports.logger.child({ group });
     this.tracing = deps.tracing;
@@ -133,6 +135,7 @@ export class TransactionalMember {
       {
         onRenewed: onData,
         onFailed,
+        uncommitted: () => options.uncommitted?.() ?? [],
         reported: () => deps.activityOf?.(this) ?? this.#assignments.activity(),
       },
     );
@@ -270,7 +273,8 @@ export class TransactionalMember {
     return (this.#closing ??= this.#close(error));
   }
 
-  #activity(): Activity {
+  /** The state of reading together with the library's own work, as `health()` gets it. */
+  activity(): Activity {
     const { oldestUnfinishedMs, problems, inProgress = [] } = this.#options.activity?.() ?? {};
     return withWork({ ...this.#assignments.activity(), inProgress }, oldestUnfinishedMs, problems);
   }

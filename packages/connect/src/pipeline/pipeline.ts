@@ -11,7 +11,7 @@ import { SINKS, SOURCES } from './kinds.ts';
 import type { Kinds } from './kinds.ts';
 import { Secrets } from './secrets.ts';
 import type { Environment } from './secrets.ts';
-import { checked, count, oneOrMore, topicName } from './settings.ts';
+import { attemptCount, checked, count, oneOrMore, timeLimit, topicName } from './settings.ts';
 import { loadFunction } from './user-code.ts';
 import type { Transform } from './user-code.ts';
 
@@ -21,6 +21,10 @@ interface Common {
   readonly id: string;
   readonly kind: string;
   readonly transform: Transform | undefined;
+  /** How long one call of the transform may take. Default: no limit. */
+  readonly transformTimeoutMs?: number | undefined;
+  /** How often the transform may fail for one record before `onError` applies. Default: once. */
+  readonly transformAttempts?: number | undefined;
   /** The topic for refused records. Without one, a refused record stops the pipeline. */
   readonly deadLetterTopic: string | undefined;
   /** The failovers or restores, by timeline id, after which to continue even if records may be lost or repeated. */
@@ -61,7 +65,7 @@ export interface PipelineLogger extends ClientLogger {
   /** Returns an error's message and cause, with secrets redacted. */
   describe(error: unknown): string;
   /** The last warning or error. */
-  lastProblem?: { readonly message: string; readonly atMs: number };
+  lastProblem?: { readonly message: string; readonly atMs: number } | undefined;
 }
 
 const CONNECTOR = z.looseObject({ kind: z.string() });
@@ -80,6 +84,8 @@ const ENCODE = z.union(
 const COMMON = {
   name: z.string().regex(/^[a-z0-9][\w-]{0,47}$/i, 'use up to 48 letters, digits, "_" and "-"'),
   transform: z.string().optional(),
+  transformTimeout: timeLimit.optional(),
+  transformAttempts: attemptCount.optional(),
   acceptFork: oneOrMore(z.string()).optional(),
   onError: z
     .union(
@@ -119,7 +125,11 @@ export async function buildPipeline(
     const filled = secrets.fill(document);
     const settings =
       'source' in document ? checked(WITH_SOURCE, filled) : checked(WITH_SINK, filled);
-    const { name, transform, onError } = settings;
+    const { name, transform, transformTimeout, transformAttempts, onError } = settings;
+    if (!transform && (transformTimeout ?? transformAttempts) !== undefined)
+      throw new FatalError(
+        'transformTimeout and transformAttempts need "transform"; name one, or remove them',
+      );
     const context = {
       name,
       directory,
@@ -128,6 +138,8 @@ export async function buildPipeline(
     };
     const common = {
       name,
+      transformTimeoutMs: transformTimeout,
+      transformAttempts,
       acceptFork: settings.acceptFork,
       logger: context.logger,
       deadLetterTopic: onError === 'stop' ? undefined : onError.deadLetterTopic,

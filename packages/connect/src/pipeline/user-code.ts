@@ -24,7 +24,7 @@ export type Transform<Value = unknown, Key = unknown> = (
   record: PipelineRecord<Value, Key>,
 ) => PipelineRecord | null | Promise<PipelineRecord | null>;
 
-type Data = string | Uint8Array | null;
+export type Data = string | Uint8Array | null;
 
 /** How long transforms may block the event loop before we yield, so that heartbeats and commits can run. */
 const TURN_MS = 10;

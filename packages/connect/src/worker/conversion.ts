@@ -5,12 +5,12 @@ import type { Change } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
-import { transformed } from '../pipeline/user-code.ts';
-import type { Transform } from '../pipeline/user-code.ts';
 import { rangesOf, readRange } from '../read-topic.ts';
 import { isTableSink } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
 import { decodedWherePossible, decoderFor } from './schemas.ts';
+import type { Task } from './task.ts';
+import { Transformer } from './transformer.ts';
 
 /** The file source's key is HOST:PATH. */
 const FILE_KEY = /^([\w.-]+):(?:\/(?!\/)|[A-Za-z]:\\)/;
@@ -29,9 +29,13 @@ export class Converter {
   readonly #pipeline: SinkPipeline;
   readonly #signal: AbortSignal;
   readonly #isTable: boolean;
+  readonly #task: Task | undefined;
+  readonly #transformer: Transformer | undefined;
   #previous: Converted<Change> | undefined;
 
-  constructor(relevo: Relevo, pipeline: SinkPipeline, signal: AbortSignal) {
+  constructor(relevo: Relevo, pipeline: SinkPipeline, signal: AbortSignal, task?: Task) {
+    this.#task = task;
+    this.#transformer = Transformer.of(pipeline, task?.finishing ?? signal, task?.activity);
     this.#relevo = relevo;
     this.#pipeline = pipeline;
     this.#signal = signal;
@@ -46,17 +50,29 @@ export class Converter {
     records: readonly SinkRecord[],
     onRefused: (record: SinkRecord, error: unknown) => void,
   ): Promise<Converted[]> {
-    const { connector, transform } = this.#pipeline;
+    return (await this.convertUntil(Infinity, records, onRefused)).rows;
+  }
+
+  /** Converts at least one record. If the transform is still busy at `endMs`, the others are returned as `rest`. */
+  async convertUntil(
+    endMs: number,
+    records: readonly SinkRecord[],
+    onRefused: (record: SinkRecord, error: unknown) => void,
+  ): Promise<{ rows: Converted[]; rest: SinkRecord[] }> {
+    const [{ connector }, transformer] = [this.#pipeline, this.#transformer];
     const decode = await decoderFor(this.#relevo.admin, this.#pipeline, records);
     const inputs = records.map(decode);
     const valid = inputs.filter((each): each is SinkRecord => !(each instanceof RefusedError));
     const fileKeys = this.#isTable ? await this.#fileKeys(valid) : new Set();
     const converted: Converted[] = [];
     for (const [at, record] of records.entries()) {
+      if (transformer !== undefined && at > 0 && performance.now() >= endMs)
+        return { rows: converted, rest: records.slice(at) };
       try {
         const decoded = inputs[at] ?? record;
         if (decoded instanceof RefusedError) throw decoded;
-        let input = transform === undefined ? decoded : await inputOf(transform, decoded);
+        let input =
+          transformer === undefined ? decoded : inputOf(decoded, await transformer.run(decoded));
         if (input === undefined) continue;
         // The file source gives all lines of a file the same key. Drop it, or they would overwrite
         // each other in one table row.
@@ -64,10 +80,11 @@ export class Converter {
         const each = { record, row: connector.convert(input) };
         converted.push(this.isChange(each) ? this.#withDeletion(each) : each);
       } catch (error) {
+        if (transformer?.isInterruption(error)) throw error;
         onRefused(record, error);
       }
     }
-    return converted;
+    return { rows: converted, rest: [] };
   }
 
   /** Applies the pipeline's `decode` setting to the records, but not the user's transform. */
@@ -77,7 +94,7 @@ export class Converter {
 
   /** Whether the record gets past the transform, and is not refused. */
   async keeps(record: SinkRecord): Promise<boolean> {
-    const apart = new Converter(this.#relevo, this.#pipeline, this.#signal);
+    const apart = new Converter(this.#relevo, this.#pipeline, this.#signal, this.#task);
     return (await apart.convert([record], () => undefined)).length > 0;
   }
 
@@ -125,8 +142,10 @@ export class Converter {
 
 const keyText = ({ key }: SinkRecord): string => bufferOf(key ?? '').toString('latin1');
 
-async function inputOf(transform: Transform, record: SinkRecord): Promise<SinkRecord | undefined> {
-  const result = await transformed(transform, record);
+function inputOf(
+  record: SinkRecord,
+  result: Awaited<ReturnType<Transformer['run']>>,
+): SinkRecord | undefined {
   if (result === undefined) return undefined;
   const { key, value, timestamp } = result;
   const headers = result.headers.map(

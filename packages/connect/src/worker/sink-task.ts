@@ -19,6 +19,8 @@ import { findPosition, requireUnsealed } from './sink-position.ts';
 const BATCH_RECORDS = 2_000;
 const BATCH_BYTES = 1024 * 1024;
 const COMMIT_INTERVAL_MS = 1_000;
+/** What a slow transform has finished after this time is written, so that the partition keeps moving. */
+const TRANSFORM_SLICE_MS = 1_000;
 
 interface Target {
   readonly from: SinkPartition;
@@ -36,6 +38,8 @@ export class SinkTask {
   readonly #deadLetters = new Set<number>();
   /** The leader epoch at which we last verified that the topic has not been failed over or restored. */
   #checkedEpoch: number | undefined;
+  /** The offset of a commit that has not succeeded. The task stays `retrying` until it has made up for it. */
+  #owedOffset: number | undefined;
 
   constructor(pipeline: SinkPipeline, task: Task, producer: Producer, relevo: Relevo) {
     this.#relevo = relevo;
@@ -50,12 +54,13 @@ export class SinkTask {
     const deps = { pipeline: this.#pipeline, task: this.#task, admin: this.#relevo.admin };
     const from = await findPosition(deps, signal);
     const { offset } = from;
+    const { activity } = this.#task;
     this.#checkedEpoch = undefined;
     for (let isMoved = false; ;) {
-      const target = await this.#open(from);
+      const target = await activity.track('open', offset, this.#open(from));
       try {
         requireUnsealed(target.writer, from);
-        await target.table?.start();
+        await activity.track('open', offset, target.table?.start());
         const start = target.writer.offset ?? offset;
         if (isMoved || start !== committed) this.#task.deps.member.seek(owned, start);
         return await this.#copy(target, isMoved ? undefined : offset, signal);
@@ -64,7 +69,9 @@ export class SinkTask {
         isMoved = mayReopen && (await target.table?.isMoved()) === true;
         if (!isMoved) throw error;
       } finally {
-        await target.writer.close?.().catch(() => undefined);
+        this.#task.isCommitPutOff = false;
+        activity.unfinished.length = 0;
+        await activity.track('close', undefined, target.writer.close?.()).catch(() => undefined);
       }
     }
   };
@@ -72,7 +79,7 @@ export class SinkTask {
   async #open(from: SinkPartition): Promise<Target> {
     const [relevo, pipeline, task] = [this.#relevo, this.#pipeline, this.#task];
     const { connector } = pipeline;
-    const newConverter = (): Converter => new Converter(relevo, pipeline, from.signal);
+    const newConverter = (): Converter => new Converter(relevo, pipeline, from.signal, task);
     const converter = newConverter();
     if (!isTableSink(connector)) return { from, converter, writer: await connector.open(from) };
     const writer = await connector.open(from);
@@ -83,7 +90,7 @@ export class SinkTask {
       writer,
       converter,
       convert: async (records) =>
-        (await this.#convert(newConverter(), records)).filter(converter.isChange),
+        (await this.#convert(newConverter(), records, Infinity)).rows.filter(converter.isChange),
       refuse: (record, error) => this.#refuse(record, error),
     });
     return { from, converter, writer, table };
@@ -92,33 +99,47 @@ export class SinkTask {
   async #copy(target: Target, start: number | undefined, signal: AbortSignal): Promise<void> {
     const { writer, table } = target;
     const task = this.#task;
-    const { partition, report, finishing } = task;
+    const { partition, report, finishing, activity } = task;
+    let taken: readonly SinkRecord[] = [];
     let written = partition.progress('');
     let committed = { offset: start, atMs: performance.now() };
     const commit = async (): Promise<void> => {
       const { offset } = written.offset;
       if (offset !== committed.offset && !signal.aborted) await this.#commit(target, written);
+      if (this.#owedOffset !== undefined && offset >= this.#owedOffset)
+        this.#owedOffset = undefined;
       committed = { offset, atMs: performance.now() };
     };
     while (!finishing.aborted) {
-      const records = task.deps.member.mayRead() ? this.#take() : [];
+      const mayRead = task.deps.member.mayRead();
+      if (mayRead && taken.length === 0) taken = this.#take();
       const reached = partition.progress('');
       if (!reached.isValid()) throw new Error('the partition was lost');
-      if (reached.offset.offset === written.offset.offset) {
-        if (partition.lag === 0) report.state = 'running';
-        await task.idle();
-      } else {
-        await this.#deliver(target, records, reached.offset).catch(async (error: unknown) => {
+      const isIdle = reached.offset.offset === written.offset.offset;
+      const isCaughtUp = isIdle && partition.lag === 0;
+      if (isIdle || !mayRead) await task.idle();
+      else {
+        const batch = (activity.unfinished[0] ??= {
+          records: taken.length,
+          sinceMs: performance.now(),
+        });
+        taken = await this.#deliver(target, taken, reached.offset).catch(async (error: unknown) => {
           // Commit the progress so far, or a flaky target would get the same records for ever.
           if (writer.checkpoint === undefined) await commit();
           throw error;
         });
-        written = reached;
+        written = taken[0] === undefined ? reached : partition.progress('', taken[0].offset);
+        batch.records = taken.length;
+        if (taken.length === 0) activity.unfinished.length = 0;
         await nextTurn();
       }
-      if (writer.isDue?.() ?? performance.now() - committed.atMs >= COMMIT_INTERVAL_MS)
+      const isOwed = written.offset.offset >= (this.#owedOffset ?? Infinity);
+      if (isOwed || (writer.isDue?.() ?? performance.now() - committed.atMs >= COMMIT_INTERVAL_MS))
         await commit();
-      await table?.poll();
+      task.isCommitPutOff =
+        writer.isDue !== undefined && written.offset.offset !== committed.offset;
+      if (table !== undefined) await activity.track('write', undefined, table.poll());
+      if (isCaughtUp && this.#owedOffset === undefined) report.state = 'running';
       const deferred = table?.deferredCount ? `, ${table.deferredCount} deferred` : '';
       report.position = `offset ${committed.offset ?? written.offset.offset}${deferred}`;
     }
@@ -126,10 +147,13 @@ export class SinkTask {
   }
 
   async #commit({ from, writer }: Target, written: Progress): Promise<void> {
-    const checkpoint = (await writer.checkpoint?.()) ?? '';
+    const { activity, deps } = this.#task;
+    this.#owedOffset = written.offset.offset;
+    const checkpoint = (await activity.track('checkpoint', undefined, writer.checkpoint?.())) ?? '';
     const metadata = `${from.topicId} ${checkpoint}`;
-    await this.#task.deps.committer.commit({ ...written, offset: { ...written.offset, metadata } });
-    await writer.committed?.(checkpoint);
+    const progress = { ...written, offset: { ...written.offset, metadata } };
+    await activity.track('commit', undefined, deps.committer.commit(progress));
+    await activity.track('committed', undefined, writer.committed?.(checkpoint));
     for (const offset of this.#deadLetters)
       if (offset < written.offset.offset) this.#deadLetters.delete(offset);
     this.#task.succeeded();
@@ -150,24 +174,26 @@ export class SinkTask {
     return records;
   }
 
+  /** Writes the records, or the first of them. Returns the rest. */
   async #deliver(
     target: Target,
     records: readonly SinkRecord[],
     { offset: nextOffset, leaderEpoch = -1 }: Progress['offset'],
-  ): Promise<void> {
+  ): Promise<SinkRecord[]> {
     const { from, converter, table } = target;
     if (leaderEpoch !== this.#checkedEpoch) await this.#checkTimeline(from);
     this.#checkedEpoch = leaderEpoch;
     if (records[0] !== undefined) await converter.lookBehind(records[0]);
-    const rows = await this.#convert(converter, records);
+    const { rows, rest } = await this.#convert(converter, records, TRANSFORM_SLICE_MS);
     let start = 0;
     for (const [at, each] of rows.entries()) {
       if (!converter.isTruncation(each)) continue;
       await this.#write(target, rows.slice(start, at), each.record.offset);
-      await table?.truncate(each.record);
+      await this.#task.activity.track('write', each.record.offset, table?.truncate(each.record));
       start = at + 1;
     }
-    await this.#write(target, rows.slice(start), nextOffset);
+    await this.#write(target, rows.slice(start), rest[0]?.offset ?? nextOffset);
+    return rest;
   }
 
   /** Throws if the topic was failed over or restored while we read it. Call it when the leader epoch changes. */
@@ -178,26 +204,32 @@ export class SinkTask {
     throw new Error(`"${topic}" has changed its timeline`);
   }
 
-  async #convert(converter: Converter, records: readonly SinkRecord[]): Promise<Converted[]> {
+  async #convert(
+    converter: Converter,
+    records: readonly SinkRecord[],
+    limitMs: number,
+  ): ReturnType<Converter['convertUntil']> {
     const refused: [SinkRecord, unknown][] = [];
-    const rows = await converter.convert(records, (...refusal) => refused.push(refusal));
+    const endMs = performance.now() + limitMs;
+    const converted = await converter.convertUntil(endMs, records, (...each) => refused.push(each));
     await Promise.all(refused.map((refusal) => this.#refuse(...refusal)));
-    return rows;
+    return converted;
   }
 
   async #write(target: Target, rows: readonly Converted[], nextOffset: number): Promise<void> {
     const { writer, converter, table } = target;
     try {
-      if (table === undefined)
-        await writer.write(
-          rows.map(({ row }) => row),
-          nextOffset,
-        );
-      else
-        await table.write(
-          rows.filter(converter.isChange).filter(({ isRepeat }) => !isRepeat),
-          nextOffset,
-        );
+      const writing =
+        table === undefined
+          ? writer.write(
+              rows.map(({ row }) => row),
+              nextOffset,
+            )
+          : table.write(
+              rows.filter(converter.isChange).filter(({ isRepeat }) => !isRepeat),
+              nextOffset,
+            );
+      await this.#task.activity.track('write', rows[0]?.record.offset, writing);
       this.#task.report.records += rows.length;
     } catch (error) {
       const half = rows.length >> 1;
@@ -214,7 +246,8 @@ export class SinkTask {
     // after a constraint violation can also involve records of other partitions.
     const isOwn = record.partition === this.#task.partition.partition;
     if (isOwn && this.#deadLetters.has(record.offset)) return;
-    await this.#producer.send(deadLetterOf(this.#pipeline, record, error));
+    const sending = this.#producer.send(deadLetterOf(this.#pipeline, record, error));
+    await this.#task.activity.track('commit', isOwn ? record.offset : undefined, sending);
     if (isOwn) this.#deadLetters.add(record.offset);
     this.#task.report.deadLetters++;
   }

@@ -7,17 +7,15 @@ import type { PreparedRecord } from '@relevo/client/internal';
 import type { SourceRecord } from '../connector.ts';
 import { FatalError, RefusedError } from '../errors.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
-import { transformed } from '../pipeline/user-code.ts';
-import type { PipelineRecord } from '../pipeline/user-code.ts';
+import type { Data, PipelineRecord } from '../pipeline/user-code.ts';
 import { bufferOf } from '../values.ts';
 import { deadLetterOf } from './dead-letters.ts';
 import { SourceEncoder } from './schemas.ts';
 import { ensureTopic } from './topics.ts';
 import type { TopicRules } from './topics.ts';
+import type { Transformer } from './transformer.ts';
 
-type Data = string | Uint8Array | null;
-
-const PREPARER = new RecordPreparer<Data, Data>({ wallMs: Date.now }, {});
+const PREPARER = new RecordPreparer<Data, Data>({ nowMs: Date.now }, {});
 
 /** Fills in the defaults of a source's record. Throws if the source has set the record's `error`. */
 export function completed(
@@ -34,26 +32,29 @@ export class SourceOutput {
   readonly #pipeline: SourcePipeline;
   readonly #admin: Admin;
   readonly #encoder: SourceEncoder;
+  readonly #transformer: Transformer | undefined;
   readonly #topics = new Map<string, TopicRules>();
 
-  constructor(pipeline: SourcePipeline, admin: Admin) {
+  constructor(pipeline: SourcePipeline, admin: Admin, transformer: Transformer | undefined) {
+    this.#transformer = transformer;
     this.#pipeline = pipeline;
     this.#admin = admin;
     this.#encoder = new SourceEncoder(pipeline, admin);
   }
 
   async prepare(records: readonly SourceRecord[]): Promise<PreparedRecord[]> {
-    const { transform } = this.#pipeline;
+    const transformer = this.#transformer;
     const nowMs = Date.now();
     const output: PreparedRecord[] = [];
     for (const record of records) {
       let prepared: PreparedRecord;
       try {
         const given = completed(this.#pipeline, record, nowMs);
-        const result = transform === undefined ? given : await transformed(transform, given);
+        const result = transformer === undefined ? given : await transformer.run(given);
         if (result === undefined) continue;
         prepared = partitioned(PREPARER.prepare(result), record);
       } catch (error) {
+        if (transformer?.isInterruption(error)) throw error;
         output.push(this.#deadLetter(record, error));
         continue;
       }

@@ -7,7 +7,7 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '@relevo/base/assert';
 import type { Admin, Relevo } from '@relevo/client';
-import { onAbort, roughSize } from '@relevo/client/internal';
+import { SLOW_MS, onAbort, roughSize } from '@relevo/client/internal';
 import type { OwnedPartition, PreparedRecord } from '@relevo/client/internal';
 import type { SinkRecord, SourceBatch } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
@@ -15,12 +15,14 @@ import { bufferOf } from '../values.ts';
 import { SourceOutput } from './source-output.ts';
 import { sourceTopics } from './source-topics.ts';
 import type { Task } from './task.ts';
+import { Transformer } from './transformer.ts';
 import { checkSourceTimeline } from './forks.ts';
 
 /** The source is paused when this many bytes are waiting for the next transaction. */
 const PENDING_BYTES_MAX = 4 * 1024 * 1024;
 /** The minimum time between the starts of two transactions, unless much data is waiting. */
 const COMMIT_INTERVAL_MS = 100;
+const RECOVERED_MS = 1_000;
 
 interface Pending extends Omit<SourceBatch, 'records'> {
   readonly records: readonly PreparedRecord[];
@@ -34,8 +36,32 @@ export async function runSource(
   const { admin } = relevo;
   const timelineId = await checkSourceTimeline(pipeline, task.partition, admin);
   const positions = await restore(task, admin);
-  const output = new SourceOutput(pipeline, admin);
+  const { activity, report } = task;
   const reading = new AbortController();
+  const output = new SourceOutput(
+    pipeline,
+    admin,
+    Transformer.of(pipeline, reading.signal, activity),
+  );
+  const { pollIntervalMs } = pipeline.connector;
+  const expectBatch = (withinMs: number | undefined): void => {
+    activity.batchDueMs = withinMs === undefined ? undefined : performance.now() + withinMs;
+  };
+  // What a failed attempt has left counts as unfinished until the source is read again.
+  let leftOver = activity.unfinished.length;
+  const dropLeftOver = (): void => {
+    activity.unfinished.splice(0, leftOver);
+    leftOver = 0;
+  };
+  const recover = (): void => {
+    dropLeftOver();
+    report.state = 'running';
+  };
+  // A source that is silent while it is idle has recovered once it stops failing. After several
+  // failures that takes longer to believe, because each may have waited for a timeout.
+  const isSilent = activity.isOwnConnector && pollIntervalMs === undefined;
+  const quietMs = task.failures > 1 ? SLOW_MS : RECOVERED_MS;
+  const recovery = isSilent ? setTimeout(recover, quietMs).unref() : undefined;
   const stopListening = onAbort(task.finishing, () => reading.abort());
   const pending: Pending[] = [];
   let pendingBytes = 0;
@@ -55,20 +81,42 @@ export async function runSource(
   };
   try {
     const topics = sourceTopics(relevo, pipeline, reading.signal);
+    expectBatch(pollIntervalMs);
     for await (const batch of pipeline.connector.read(positions, reading.signal, topics)) {
+      expectBatch(undefined);
+      dropLeftOver();
+      const bytes = batch.lag?.unit === 'bytes' ? bytesOf(batch) : 0;
+      activity.unfinished.push({
+        records: batch.records.length,
+        bytes,
+        sinceMs: performance.now(),
+      });
+      report.lag = batch.lag ?? report.lag;
       const records = await output.prepare(batch.records);
       for (const record of records) pendingBytes += roughSize(record);
       if (pending.push({ ...batch, records }) === 1) schedule();
       // Wait if too much is buffered. Otherwise yield, so a busy source cannot block heartbeats.
       await (pendingBytes >= PENDING_BYTES_MAX ? begun : nextTurn());
       if (reading.signal.aborted) break;
+      expectBatch(pollIntervalMs ?? (hasMore(batch) ? 0 : undefined));
     }
   } finally {
+    clearTimeout(recovery);
+    expectBatch(undefined);
     stopListening();
     reading.abort();
     await ended;
   }
 }
+
+const bytesOf = ({ records }: SourceBatch): number =>
+  records.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+
+/** Whether the source has said that more is to be read, so that its silence cannot mean that it is idle. */
+const hasMore = ({ lag, progress }: SourceBatch): boolean =>
+  lag?.unit === 'records'
+    ? lag.amount > 0
+    : progress !== undefined && progress.done < progress.total;
 
 async function commit(
   { deadLetterTopic }: SourcePipeline,
@@ -76,7 +124,7 @@ async function commit(
   batches: readonly Pending[],
   timelineId: string,
 ): Promise<void> {
-  const { partition, report } = task;
+  const { partition, report, activity } = task;
   const records = batches.flatMap((batch) => batch.records);
   const positions = new Map(batches.flatMap((batch) => Object.entries(batch.positions ?? {})));
   const stored = [...positions].map(([key, position]): PreparedRecord => {
@@ -93,10 +141,15 @@ async function commit(
   });
   readPositions(partition);
   if (records.length + stored.length > 0)
-    await task.deps.committer.commit(partition.progress(timelineId), records.concat(stored));
-  for (const { committed, position = report.position, lag = report.lag, progress } of batches) {
+    await activity.track(
+      'commit',
+      undefined,
+      task.deps.committer.commit(partition.progress(timelineId), records.concat(stored)),
+    );
+  activity.unfinished.splice(0, batches.length);
+  for (const { committed, position = report.position, progress } of batches) {
     committed?.();
-    Object.assign(report, { position, lag, progress });
+    Object.assign(report, { position, progress });
   }
   for (const { topic } of records) report[topic === deadLetterTopic ? 'deadLetters' : 'records']++;
   if (records.length + stored.length > 0) task.succeeded();

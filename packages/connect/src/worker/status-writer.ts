@@ -1,5 +1,4 @@
 /** Writes the status of tasks when it has changed, and now and then as a sign of life. */
-import { hostname } from 'node:os';
 import type { Producer } from '@relevo/client';
 import { STATUS_REPEAT_MS, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
@@ -18,23 +17,12 @@ export class StatusWriter {
     this.#onStatus = onStatus;
   }
 
-  write(task: Task): void {
-    const { id, direction, kind, logger } = this.#pipeline;
-    const { topic, partition, lag } = task.partition;
-    const isSink = direction === 'sink';
-    const facts: Omit<TaskStatus, 'atMs'> = {
-      direction,
-      kind,
-      ...task.report,
-      ...(isSink && lag !== undefined && { lag: { amount: lag, unit: 'records' } }),
-      task: isSink ? `${topic}-${partition}` : 'source',
-      worker: `${hostname()}/${process.pid}`,
-      lastError: logger.lastProblem,
-    };
-    const [text, atMs, last] = [JSON.stringify(facts), performance.now(), this.#last.get(task)];
+  write(task: Task, status: TaskStatus): void {
+    const { id, logger } = this.#pipeline;
+    const text = JSON.stringify({ ...status, atMs: undefined });
+    const [atMs, last] = [performance.now(), this.#last.get(task)];
     if (last?.text === text && atMs - last.atMs < STATUS_REPEAT_MS) return;
     this.#last.set(task, { text, atMs });
-    const status = { ...facts, atMs: Date.now() };
     this.#onStatus?.(status);
     this.#producer
       .send({ topic: id + STATUS_SUFFIX, key: status.task, value: JSON.stringify(status) })

@@ -168,7 +168,7 @@ export class TableDelivery {
     if (status?.tasks[0]?.direction !== 'source') return false;
     const { state, progress, lag } = status;
     const isBehind =
-      ['lost', 'retrying'].includes(state) ||
+      ['lost', 'retrying', 'stalled'].includes(state) ||
       (progress !== undefined && (state === 'running' || progress.done < progress.total)) ||
       (lag?.unit === 'ms' && Date.now() - lag.amount < timestamp);
     if (isBehind)

@@ -3,16 +3,20 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError } from '@relevo/client';
-import type { OwnedPartition, TransactionalMember } from '@relevo/client/internal';
+import type { Activity, OwnedPartition, TransactionalMember } from '@relevo/client/internal';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { isFatal } from '../errors.ts';
-import type { PipelineLogger } from '../pipeline/pipeline.ts';
+import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
 import type { Committer } from './committer.ts';
+import { TaskActivity } from './task-activity.ts';
 
 const RETRY: RetryPolicy = { initialMs: 200, maxMs: 15_000 };
 /** If a task ran for this long before it failed, its retry backoff starts again from the shortest delay. */
 const HEALTHY_MS = 120_000;
 const POLL_MS = 100;
+
+export const retryDelayMs = (failures: number): number =>
+  backoffMs(RETRY, failures, { float: Math.random });
 
 export interface TaskDeps {
   readonly member: TransactionalMember;
@@ -27,7 +31,10 @@ type Report = {
 };
 
 export class Task {
+  /** `source`, or the name of a sink's partition. */
+  readonly name: string;
   readonly partition: OwnedPartition;
+  readonly activity: TaskActivity;
   readonly deps: TaskDeps;
   readonly report: Report = {
     state: 'running',
@@ -39,12 +46,17 @@ export class Task {
   };
   /** Whether the task was aborted, so that its partition may now belong to another worker. */
   isAborted = false;
+  /** Whether the sink has taken records, and wants no commit yet, as for a file that is not full. */
+  isCommitPutOff = false;
   readonly #finishing = new AbortController();
   #attempt = new AbortController();
   #failures = 0;
   #wake: (() => void) | undefined;
 
-  constructor(partition: OwnedPartition, deps: TaskDeps) {
+  constructor(pipeline: Pipeline, partition: OwnedPartition, deps: TaskDeps) {
+    this.name =
+      pipeline.direction === 'sink' ? `${partition.topic}-${partition.partition}` : 'source';
+    this.activity = new TaskActivity(pipeline, partition);
     this.partition = partition;
     this.deps = deps;
   }
@@ -73,16 +85,32 @@ export class Task {
         if (this.isAborted) return;
         if (mustStop(error) && member.mayRead()) throw error;
         if (finishing.aborted) return;
+        if (performance.now() - startedMs > HEALTHY_MS) this.#failures = 0;
+        const isFirst = this.#failures === 0 && report.state !== 'retrying';
+        const { call, offset } = this.activity.failed(error, isFirst);
         report.state = 'retrying';
-        logger.warn('will try again', { why: logger.describe(error) });
+        const where = {
+          task: this.name,
+          ...(call && { call }),
+          ...(offset !== undefined && { offset }),
+        };
+        logger.warn('will try again', { why: logger.describe(error), ...where });
       } finally {
         this.#attempt.abort();
       }
-      if (performance.now() - startedMs > HEALTHY_MS) this.#failures = 0;
       member.rewind([partition]);
-      const waitMs = backoffMs(RETRY, this.#failures++, { float: Math.random });
+      const waitMs = retryDelayMs(this.#failures++);
       await sleep(waitMs, undefined, { signal: finishing }).catch(() => undefined);
     }
+  }
+
+  /** The failures since the task last committed something, or ran well for long. */
+  get failures(): number {
+    return this.#failures;
+  }
+
+  currentActivity(): Activity {
+    return this.activity.read(this.report.state === 'retrying');
   }
 
   succeeded(): void {

@@ -2,8 +2,16 @@
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import type { Producer, Relevo, RelevoError } from '@relevo/client';
-import { deferred, memberFactoryOf, onAbort, untilAvailable } from '@relevo/client/internal';
+import type { HealthProblem, Producer, Relevo, RelevoError } from '@relevo/client';
+import {
+  deferred,
+  memberFactoryOf,
+  onAbort,
+  partOf,
+  untilAvailable,
+  withWork,
+} from '@relevo/client/internal';
+import type { Activity } from '@relevo/client/internal';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { FatalError } from '../errors.ts';
@@ -12,6 +20,7 @@ import { Committer } from './committer.ts';
 import { SinkTask } from './sink-task.ts';
 import { runSource } from './source-task.ts';
 import { StatusWriter } from './status-writer.ts';
+import { StallLog, statusOf } from './task-status.ts';
 import { Task } from './task.ts';
 import type { TaskDeps } from './task.ts';
 import { prepareTopics } from './topics.ts';
@@ -27,6 +36,8 @@ export interface RunOptions {
   /** The name of this machine, for sources that belong to one. Default: its host name. */
   readonly host?: string;
   readonly onStatus?: (status: TaskStatus) => void;
+  /** Called when the worker begins to join its group. `tasks` returns the status of its tasks at that moment. */
+  readonly onStart?: (tasks: () => TaskStatus[]) => void;
 }
 
 export const runsOn = (pipeline: Pipeline, host: string = hostname()): boolean =>
@@ -50,14 +61,30 @@ export async function runPipeline(
       );
     const waiting = { signal: options.signal, logger: pipeline.logger };
     await untilAvailable(relevo, waiting, () => prepareTopics(relevo.admin, pipeline));
-    if (options.signal?.aborted !== true)
-      await new Worker(relevo, pipeline, producer, options).run();
+    if (options.signal?.aborted === true) return;
+    const worker = new Worker(relevo, pipeline, producer, options);
+    options.onStart?.(() => worker.statuses());
+    await worker.run();
   } catch (error) {
     throw new FatalError(
       `the pipeline "${pipeline.id}" has stopped: ${pipeline.logger.describe(error)}`,
     );
   } finally {
-    await Promise.allSettled([pipeline.connector.close?.(), producer.close()]);
+    await Promise.allSettled([closeConnector(pipeline), producer.close()]);
+  }
+}
+
+/** Gives up after FINISH_MS, or a pipeline that has failed would keep its process from ending. */
+async function closeConnector({ connector, logger }: Pipeline): Promise<void> {
+  const late = deferred<void>();
+  const timer = setTimeout(() => {
+    logger.warn('the connector has not closed in time', {});
+    late.resolve();
+  }, FINISH_MS);
+  try {
+    await Promise.race([connector.close?.(), late.promise]);
+  } finally {
+    clearTimeout(timer);
   }
 }
 
@@ -96,6 +123,9 @@ class Worker {
       ),
       transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
       onOutOfRange: 'error',
+      activity: () => this.#activity(),
+      uncommitted: () =>
+        this.#openTasks().flatMap(({ name, isCommitPutOff }) => (isCommitPutOff ? name : [])),
       onAssigned: () => this.#startTasks(),
       onRevoked: () => this.#finishRevoked(),
       onLost: () => this.#tasks.forEach((_, task) => task.abort()),
@@ -112,9 +142,11 @@ class Worker {
   async run(): Promise<void> {
     const { member } = this.#deps;
     const stopListening = onAbort(this.#signal, () => void member.close());
+    const stalls = new StallLog(this.#pipeline.logger);
     const reporting = setInterval(() => {
-      for (const task of this.#tasks.keys())
-        if (member.mayRead() && task.partition.isOpen) this.#status.write(task);
+      const problems = this.#problems();
+      stalls.note(problems);
+      if (member.mayRead()) for (const task of this.#openTasks()) this.#writeStatus(task, problems);
     }, STATUS_INTERVAL_MS);
     // Ignore the rejection, because the group member also reports a failed start through
     // `onClosed`.
@@ -126,6 +158,34 @@ class Worker {
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
+  statuses(): TaskStatus[] {
+    const problems = this.#problems();
+    return this.#openTasks().map((task) => statusOf(this.#pipeline, task, problems));
+  }
+
+  /** A task whose call hangs outlives its partition, and then holds nothing up. */
+  #openTasks(): Task[] {
+    return [...this.#tasks.keys()].filter(({ partition }) => partition.isOpen);
+  }
+
+  #activity(): Activity {
+    return this.#openTasks()
+      .map((task) => task.currentActivity())
+      .reduce((all, each) => withWork(all, each.oldestUnfinishedMs, each.problems), {
+        state: 'idle',
+        problems: [],
+      });
+  }
+
+  /** The problems of the tasks and of reading their partitions, as `health()` reports them. */
+  #problems(): readonly HealthProblem[] {
+    return partOf(this.#pipeline.id, this.#deps.member.activity()).problems;
+  }
+
+  #writeStatus(task: Task, problems: readonly HealthProblem[] = []): void {
+    this.#status.write(task, statusOf(this.#pipeline, task, problems));
+  }
+
   #startTasks(): void {
     for (const owned of this.#deps.member.assignment()) {
       const earlier = [...this.#tasks].filter(
@@ -134,7 +194,7 @@ class Worker {
       );
       if (this.#failure !== undefined || earlier.some(([{ partition }]) => partition.isOpen))
         continue;
-      const task = new Task(owned, this.#deps);
+      const task = new Task(this.#pipeline, owned, this.#deps);
       this.#tasks.set(
         task,
         endOf(earlier).then(() => this.#run(task)),
@@ -153,7 +213,7 @@ class Worker {
       task.report.state = task.finishing.aborted ? 'stopped' : 'done';
       if (task.report.state === 'done') void this.#deps.member.close();
       // An aborted task writes no status, because the partition's next owner does.
-      if (!task.isAborted) this.#status.write(task);
+      if (!task.isAborted) this.#writeStatus(task);
     } catch (error) {
       this.#fail(error, task);
     }
@@ -176,7 +236,7 @@ class Worker {
     void member.close();
     if (task === undefined) return;
     task.report.state = 'failed';
-    this.#status.write(task);
+    this.#writeStatus(task);
   }
 }
 

@@ -37,6 +37,7 @@ export const create: ConnectorFactory<Source<Position>> = (given, context) => {
   const settings = checked(SETTINGS, given);
   return {
     host: settings.host,
+    pollIntervalMs: PAUSE_MS_MAX,
     read: (positions, signal) => read(settings, context, positions, signal),
     async check() {
       const files = new FileSet({ ...settings, follow: false }, context, []);

@@ -4,7 +4,7 @@ import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { VERSION } from '@relevo/base/version';
 import type { CheckWarning } from '../../connector.ts';
-import { FatalError, RefusedError } from '../../errors.ts';
+import { BUSY_STATUSES, FatalError, RefusedError } from '../../errors.ts';
 import { closeIdle } from '../keep-alive.ts';
 import type { Tls } from '../tls.ts';
 
@@ -30,7 +30,7 @@ interface Answer {
 }
 
 const REFUSED = new Set([400, 413, 422, 431]);
-const TEMPORARY = new Set([408, 425, 429]);
+const TEMPORARY = new Set([408, 425]);
 const DEFAULT_HEADERS = {
   'content-type': 'application/json',
   'user-agent': `relevo-connect/${VERSION}`,
@@ -47,6 +47,17 @@ const EXCERPT_CHARACTERS = 200;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** The longest `Retry-After` to sleep through. A longer one throws, so that the wait cannot block a rebalance. */
 const SLEEP_MS_MAX = 2_000;
+
+/** A request that has reached the receiver and has failed there. An outage or a rate limit is no such error. */
+export class AttemptError extends Error {
+  /** Whether no answer came on a kept connection, which a server that has vanished would explain too. */
+  readonly isDoubtful: boolean;
+
+  constructor(message: string, isDoubtful = false) {
+    super(message);
+    this.isDoubtful = isDoubtful;
+  }
+}
 
 export class Endpoint {
   readonly #settings: Settings;
@@ -109,10 +120,16 @@ export class Endpoint {
     const headers = { ...DEFAULT_HEADERS, ...own, ...message.headers };
     signal.throwIfAborted();
     const request = http.request(this.#url, { method, headers, signal, agent: this.#agent });
-    const timer = setTimeout(
-      () => request.destroy(new Error(`${this.#url.origin} has not answered in ${timeout} ms`)),
-      timeout,
-    );
+    let isConnected = false;
+    const connected = this.#url.protocol === 'https:' ? 'secureConnect' : 'connect';
+    request.on('socket', (socket) => {
+      if (request.reusedSocket) isConnected = true;
+      else socket.once(connected, () => (isConnected = true));
+    });
+    const timer = setTimeout(() => {
+      const what = `${this.#url.origin} has not answered in ${timeout} ms`;
+      request.destroy(isConnected ? new AttemptError(what, request.reusedSocket) : new Error(what));
+    }, timeout);
     return new Promise<Answer>((resolve, reject) => {
       request.on('error', reject).on('response', (response) => {
         let text = '';
@@ -136,8 +153,9 @@ export class Endpoint {
         ? 'redirects are not followed, so set "url" to the final address'
         : ADVICE.get(answer.status);
     if (advice !== undefined) return new FatalError(`${what}; ${advice}`);
-    if (answer.status >= 500 || TEMPORARY.has(answer.status)) return new Error(what);
-    return new Error(
+    if (BUSY_STATUSES.has(answer.status)) return new Error(what);
+    if (answer.status >= 500 || TEMPORARY.has(answer.status)) return new AttemptError(what);
+    return new AttemptError(
       `${what}; if that answer is final, add it to "deliveredStatuses" or "refusedStatuses"`,
     );
   }

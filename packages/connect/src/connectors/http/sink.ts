@@ -2,9 +2,10 @@
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink, SinkRecord } from '../../connector.ts';
-import { checked, count, duration, oneOrMore } from '../../pipeline/settings.ts';
+import { attemptCount, checked, count, oneOrMore, timeLimit } from '../../pipeline/settings.ts';
 import { bufferOf, decode, jsonOf } from '../../values.ts';
 import { TLS } from '../tls.ts';
+import { Attempts } from './attempts.ts';
 import { Endpoint } from './endpoint.ts';
 import type { Message } from './endpoint.ts';
 
@@ -18,6 +19,7 @@ sink:
   #   Authorization: Bearer \${HTTP_TOKEN}
   # batch: 500 # up to so many records in a request, as a JSON array
   # timeout: 30s
+  # attempts: 5 # then the record follows onError; the default is to try without end
   # deliveredStatuses: [409] # if the receiver answers so to a request that it already has
 # After the status 400, 413, 422 or 431. Default: stop.
 # onError: { deadLetterTopic: orders-refused }
@@ -41,7 +43,8 @@ const SETTINGS = z
       )
       .default({}),
     batch: count.optional(),
-    timeout: duration.default(30_000),
+    timeout: timeLimit.default(30_000),
+    attempts: attemptCount.optional(),
     deliveredStatuses: STATUSES,
     refusedStatuses: STATUSES,
     tls: TLS.optional(),
@@ -54,21 +57,31 @@ const SETTINGS = z
 type IdOf = (offset: number) => string;
 
 export const create: ConnectorFactory<Sink<SinkRecord>> = (given, { name }) => {
-  const { batch, ...settings } = checked(SETTINGS, given);
+  const { batch, attempts: limit, ...settings } = checked(SETTINGS, given);
   const endpoint = new Endpoint(settings);
+  const attemptsByPartition = new Map<string, Attempts>();
   return {
     batchRecords: batch ?? 1,
     convert: (record) => record,
-    open({ topicId, timelineAt, partition, signal }) {
+    open({ topic, topicId, timelineAt, partition, signal }) {
+      const idOf: IdOf = (offset) =>
+        `${name}:${timelineAt?.(offset) ?? topicId}:${partition}:${offset}`;
+      const place = `${topic} ${topicId} ${partition}`;
+      if (limit !== undefined && !attemptsByPartition.has(place))
+        attemptsByPartition.set(place, new Attempts(limit));
+      const attempts = attemptsByPartition.get(place);
       // The worker opens the partition again after each failure.
       endpoint.reconnect();
       return {
         async write(records) {
-          const idOf: IdOf = (offset) =>
-            `${name}:${timelineAt?.(offset) ?? topicId}:${partition}:${offset}`;
-          if (batch === undefined)
-            for (const record of records) await endpoint.send(single(record, idOf), signal);
-          else if (records.length > 0) await sendBatch(endpoint, records, idOf, signal);
+          if (attempts?.isRepeat(records)) endpoint.reconnect();
+          try {
+            if (batch === undefined)
+              for (const record of records) await endpoint.send(single(record, idOf), signal);
+            else if (records.length > 0) await sendBatch(endpoint, records, idOf, signal);
+          } catch (error) {
+            throw attempts?.failed(records, error) ?? error;
+          }
         },
       };
     },

@@ -30,7 +30,7 @@ import { shapesOf } from './shape.ts';
 import { BEGIN_ANEW, beginSnapshot, describeSlot, requireChangesFrom } from './slot.ts';
 
 /** The interval of status updates to PostgreSQL, and of position updates while no records arrive. */
-const STATUS_INTERVAL_MS = 500;
+export const STATUS_INTERVAL_MS = 500;
 /** How often the source inspects the catalog and looks up the end of the WAL. */
 const INSPECT_INTERVAL_MS = 2_000;
 

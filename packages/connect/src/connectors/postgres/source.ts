@@ -13,7 +13,7 @@ import type {
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
-import { Capture } from './capture.ts';
+import { Capture, STATUS_INTERVAL_MS } from './capture.ts';
 import { describeTable } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { COMPARE_TIMEOUTS, compare } from './compare.ts';
@@ -81,6 +81,7 @@ export function create(
 }
 
 class PostgresSource implements Source<Position> {
+  readonly pollIntervalMs = STATUS_INTERVAL_MS;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
 

@@ -4,9 +4,9 @@ import { isMissing } from '../../api/use-query.ts';
 import { Page, State, Stats } from '../../components/layout.tsx';
 import { Empty, Loaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, sum, time, UNKNOWN } from '../../lib/format.ts';
+import { count, duration, sum, time, UNKNOWN } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
-import { SnapshotProgress, lagText, usePipeline } from './status.tsx';
+import { SnapshotProgress, lagText, problemText, usePipeline } from './status.tsx';
 
 export function Pipeline({ id }: { id: string }): VNode {
   const query = usePipeline(id);
@@ -28,12 +28,21 @@ export function Pipeline({ id }: { id: string }): VNode {
   );
 }
 
-function Tasks({ kind = UNKNOWN, state, workers, lag, lastError, tasks }: PipelineStatus): VNode {
+function Tasks({
+  kind = UNKNOWN,
+  state,
+  workers,
+  lag,
+  problem,
+  lastError,
+  tasks,
+}: PipelineStatus): VNode {
   return (
     <>
       {state === 'lost' && (
         <Notice tone="bad">Its worker has died or hangs, and no other has taken over.</Notice>
       )}
+      {problem && <Notice tone="warning">It is held up: {problemText(problem)}</Notice>}
       {lastError && (
         <Notice tone={state === 'failed' ? 'bad' : 'warning'}>
           Last error, {time(lastError.atMs)}: {lastError.message}
@@ -73,6 +82,8 @@ function Tasks({ kind = UNKNOWN, state, workers, lag, lastError, tasks }: Pipeli
               ),
           ),
           { ...column.figure('Lag', (row) => row.lag?.amount), cell: lagText },
+          column.figure('Unfinished for', (row) => row.oldestUnfinishedMs, duration),
+          column.text('Held up by', ({ problem: own }) => own && problemText(own)),
           column.figure('Records', (row) => row.records),
           column.figure('Dead letters', (row) => row.deadLetters),
           column.figure('Reported', (row) => row.atMs, time),

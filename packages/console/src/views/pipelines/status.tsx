@@ -42,6 +42,13 @@ export function lagText({ lag }: Pick<PipelineStatus, 'lag'>): string {
   return (lag.unit === 'ms' ? duration : bytes)(lag.amount);
 }
 
+export const problemText = ({
+  message,
+  cause,
+  forMs,
+}: NonNullable<PipelineStatus['problem']>): string =>
+  `${message} (${cause}${forMs === undefined ? '' : `, for ${duration(forMs)}`})`;
+
 export function SnapshotProgress({ done, total }: NonNullable<PipelineStatus['progress']>): VNode {
   return (
     <div>
