@@ -80,6 +80,12 @@ export class ExtendedLeases {
     return this.#wasUnconfirmed && image().index === this.#roundIndex && !lease.isValidOrExtended();
   }
 
+  /** Whether this broker leads partitions whose lease can be extended, and followers confirm it in all of them. */
+  get coversAll(): boolean {
+    const led = [...this.#deps.table.values()].filter((each) => this.#leadership(each));
+    return led.length > 0 && led.every((partition) => this.covers(partition));
+  }
+
   /** Whether followers have recently confirmed this broker as leader, so it may serve without the controller. */
   covers(partition: Partition | undefined): boolean {
     const replica = partition && this.#leadership(partition);

@@ -463,6 +463,8 @@ export interface PartitionIo {
    * probably been fenced without hearing of it, so its clients should try other brokers.
    */
   isIsolated(): boolean;
+  /** Whether the followers of all partitions that this broker leads extend its lease. */
+  isConfirmed(): boolean;
   /** Asks the followers whether this broker is still the partition's leader. Resolves with true if so. */
   confirmLeadership(at: PartitionAddress): Promise<boolean>;
 

@@ -127,6 +127,10 @@ export class PartitionManager implements PartitionIo {
     return this.#parts.extendedLeases.covers(this.#parts.table.find(topicId, partition));
   }
 
+  isConfirmed(): boolean {
+    return this.#parts.extendedLeases.coversAll;
+  }
+
   isIsolated(): boolean {
     return this.#parts.extendedLeases.isIsolated;
   }

@@ -8,6 +8,7 @@ import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import type { NodeDeps } from '@relevo/node/node-deps';
+import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { Admin } from './admin.ts';
 import type { AdminDeps } from './admin.ts';
 import { AutoTopics } from './auto-topics.ts';
@@ -32,6 +33,7 @@ export interface ClusterServicesDeps
     Pick<BackupsDeps, 'client'>,
     Pick<NodeDeps, 'certificates' | 'tlsRefusal' | 'metrics'> {
   readonly publisher: MetadataPublisher;
+  readonly partitions: (LogDirsDeps['partitions'] & Pick<PartitionIo, 'isConfirmed'>) | undefined;
   readonly settings: NodeSettings;
   readonly expiry: ExpiryClock;
   readonly freshness: MetadataFreshness;
@@ -92,7 +94,8 @@ export function createClusterServices(
   const autoTopics = (): AutoTopics | undefined =>
     deps.settings.current['auto.create.topics.enable'] ? creator : undefined;
   const topics = new Topics({ ...deps, clusterId: config['cluster.id'], controllerId, autoTopics });
-  const watches = new MetadataWatches({ ...deps, topics });
+  const isConfirmed = (): boolean => deps.partitions?.isConfirmed() === true;
+  const watches = new MetadataWatches({ ...deps, topics, isConfirmed });
   deps.access.onChange(() => watches.rightsChanged());
   publisher.onController(() => watches.controllerChanged());
   deps.lifecycle?.onFenced((fenced) => {

@@ -2,6 +2,10 @@
  * Streams cluster metadata to clients: first a snapshot, then each change that the client may see.
  * Changes are not queued for a slow client. It gets a new snapshot once its send buffer has
  * drained.
+ *
+ * A broker without a controller cannot tell whether another broker knows more. It still answers,
+ * because clients must be able to connect while the whole cluster has no controller. But it ends each
+ * watch after a while, so that the client tries the others.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
@@ -16,6 +20,12 @@ import type { Metadata, Topic, Topics } from './topics.ts';
  * the broker hangs.
  */
 const HEARTBEAT_MS = 250;
+/** How long a broker without a controller keeps a watch. */
+const DOUBT_MS = 2_000;
+/** The same while its followers confirm it. The cluster has then not moved on, so probably no broker knows more. */
+const CONFIRMED_DOUBT_MS = 30_000;
+/** The most watches that one heartbeat ends. If this broker is the last one, all those clients come back. */
+const REDIRECTS_PER_HEARTBEAT = 25;
 
 /**
  * One update for a watcher. `brokers` is empty if no broker has changed, and `topics` has the
@@ -43,14 +53,21 @@ interface Watch {
   readonly watcher: Watcher;
   isBehind: boolean;
   sentSinceHeartbeat: boolean;
+  /** For how long this watch has named no controller. */
+  doubtMs: number;
 }
 
 export interface MetadataWatchesDeps {
   readonly timers: Timers;
   readonly topics: Topics;
+  /** Whether the followers of all partitions that this broker leads have recently confirmed it. */
+  readonly isConfirmed?: () => boolean;
 }
 
 const RESEND_MS = 100;
+
+const WATCH_ANOTHER =
+  'this broker is fenced, or is not connected to the controllers: watch another broker';
 
 const NO_CHANGE = { full: false, brokers: [], topics: [], changed: new Map(), deletedTopicIds: [] };
 
@@ -84,7 +101,7 @@ export class MetadataWatches {
     names: readonly string[],
     watcher: Watcher,
   ): { readonly onDrain: () => void; readonly onEnd: () => void } {
-    const state = { isBehind: false, sentSinceHeartbeat: true };
+    const state = { isBehind: false, sentSinceHeartbeat: true, doubtMs: 0 };
     const watch: Watch = { caller, names: new Set(distinct('topics', names)), watcher, ...state };
     this.#sendAll(watch);
     this.#watches.add(watch);
@@ -157,9 +174,7 @@ export class MetadataWatches {
    * has lost contact with the controllers, because its metadata may then be stale.
    */
   redirect(): void {
-    const message =
-      'this broker is fenced, or is not connected to the controllers: watch another broker';
-    this.#endAll(new ApiError('LEADER_NOT_AVAILABLE', message));
+    this.#endAll(new ApiError('LEADER_NOT_AVAILABLE', WATCH_ANOTHER));
   }
 
   close(): void {
@@ -173,6 +188,20 @@ export class MetadataWatches {
     const watches = [...this.#watches];
     this.#watches.clear();
     for (const { watcher } of watches) watcher.end(error);
+  }
+
+  /** Ends the oldest watches if this broker has been without a controller for too long. Call it for each heartbeat. */
+  #redirectInDoubt(): void {
+    const { topics, isConfirmed } = this.#deps;
+    const isInDoubt = topics.stamp.controllerId < 0 && topics.hasOtherBrokers;
+    const limitMs = isInDoubt && isConfirmed?.() === true ? CONFIRMED_DOUBT_MS : DOUBT_MS;
+    let left = REDIRECTS_PER_HEARTBEAT;
+    for (const watch of this.#watches) {
+      watch.doubtMs = isInDoubt ? watch.doubtMs + HEARTBEAT_MS : 0;
+      if (watch.doubtMs < limitMs || left-- <= 0) continue;
+      this.#watches.delete(watch);
+      watch.watcher.end(new ApiError('LEADER_NOT_AVAILABLE', WATCH_ANOTHER));
+    }
   }
 
   #sendAll(watch: Watch): void {
@@ -191,6 +220,7 @@ export class MetadataWatches {
   #beat(): void {
     this.#heartbeat = this.#deps.timers.after(HEARTBEAT_MS, () => {
       this.#heartbeat = undefined;
+      this.#redirectInDoubt();
       for (const watch of this.#watches) {
         if (!watch.sentSinceHeartbeat) this.#send(watch);
         watch.sentSinceHeartbeat = false;

@@ -115,6 +115,10 @@ export class Topics {
     return levelOf(this.#deps.image().features, METADATA_VERSION);
   }
 
+  get hasOtherBrokers(): boolean {
+    return this.#deps.image().brokers.size > 1;
+  }
+
   get stamp(): MetadataStamp {
     const { clusterId, image, freshness, controllerId } = this.#deps;
     // Report no controller if this broker's metadata may be stale: the controller may have changed.
