@@ -54,8 +54,9 @@ export class Watch {
     this.#timer?.cancel();
     this.#timer = timers.after(withinMs, () => {
       const leftMs = SILENCE_MS - this.#silentMs();
+      const heardMs = this.#lastHeardMs;
       if (leftMs > 0) this.expectMessage(leftMs);
-      else this.#timer = timers.after(SECOND_LOOK_MS, () => this.#checkSilence());
+      else this.#timer = timers.after(SECOND_LOOK_MS, () => this.#checkSilence(heardMs));
     });
   }
 
@@ -81,9 +82,10 @@ export class Watch {
     this.#events.onUpdate(update);
   }
 
-  #checkSilence(): void {
+  /** `heardMs` is the time of the last message before the first look. A later one counts however long this look was delayed. */
+  #checkSilence(heardMs: number): void {
     const silentMs = this.#silentMs();
-    if (silentMs < SILENCE_MS) this.expectMessage(SILENCE_MS - silentMs);
+    if (this.#lastHeardMs > heardMs) this.expectMessage(Math.max(0, SILENCE_MS - silentMs));
     else if (this.#isAnswered) this.cancel(`no message for ${SILENCE_MS} ms`);
     else if (silentMs < this.#connections.connectMs) this.#events.onLate('no answer');
     else this.cancel('no answer');

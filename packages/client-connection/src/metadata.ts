@@ -10,8 +10,8 @@
  * A broker that has not answered yet keeps its stream while the next ones are tried, and the first answer
  * wins. So a broker that hangs costs a second, and a slow link still has all of `connectTimeoutMs`.
  *
- * The watched broker may be cut off from the controllers without knowing it. So after errors the client
- * calls `refresh`, which asks another broker. If others repeatedly have newer metadata, it switches too.
+ * The watched broker may be cut off from the controllers. So after errors the client calls `refresh`, which
+ * asks another broker. It also switches if `WatchCheck` finds that others have newer metadata.
  */
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import { nodeName } from '@relevo/base/ids';
@@ -20,10 +20,11 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metadata';
+import type { TopicLeaders } from '@relevo/rpc/gen/client/queues';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
 import { AnyBroker } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
-import { ClusterView } from './cluster-view.ts';
+import { ClusterView, NO_CHANGE } from './cluster-view.ts';
 import type { KnownBroker, PartitionView, TopicView, ViewChange } from './cluster-view.ts';
 import { StatusKeeper } from './connection-status.ts';
 import type { Connections } from './connections.ts';
@@ -39,6 +40,8 @@ import { Watch } from './metadata-watch.ts';
 import { RollbackCheck } from './rollback-check.ts';
 import { bounded, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
+import { WatchCheck } from './watch-check.ts';
+import type { Doubt } from './watch-check.ts';
 
 /** The minimum time between two metadata refreshes. After a slow refresh, the client waits longer. */
 const REFRESH_INTERVAL_MS = 100;
@@ -79,6 +82,7 @@ export class Metadata {
   readonly view: ClusterView = new ClusterView();
   readonly anyBroker: AnyBroker;
   readonly #rollbackCheck: RollbackCheck;
+  readonly #watchCheck: WatchCheck;
   /** The fatal error that has stopped the client, if any. */
   #failure: RelevoError | undefined;
   readonly #failureListeners = new Set<(error: RelevoError) => void>();
@@ -110,8 +114,6 @@ export class Metadata {
   #tries = 0;
   #nextRefreshMs = -Infinity;
   #refreshing = false;
-  /** A metadata version that the last refresh got from another broker, and that our metadata stream then lacked. */
-  #aheadVersion: number | undefined;
   #closed = false;
 
   constructor(ports: ClientPorts, connections: Connections, bootstrap: readonly string[]) {
@@ -127,6 +129,7 @@ export class Metadata {
       anyBroker,
       onRollback: (error) => this.#fail(error),
     });
+    this.#watchCheck = new WatchCheck({ ports, view, anyBroker, watch: () => this.#watch });
     this.#ready.promise.catch(() => undefined);
     this.contact = new StatusKeeper({ ports, connections, reason: () => this.#reasons() });
   }
@@ -146,6 +149,7 @@ export class Metadata {
     this.#closed = true;
     this.contact.close(this.#failure?.message);
     this.anyBroker.close(this.#failure);
+    this.#watchCheck.close();
     this.#retryTimer?.cancel();
     this.#watch?.cancel();
     for (const watch of this.#late.values()) watch.cancel();
@@ -193,8 +197,24 @@ export class Metadata {
   applyHint(topicId: string, partition: number, hint: CurrentLeader | undefined): boolean {
     if (hint === undefined) return false;
     const change = this.view.applyHint(topicId, partition, hint);
-    this.#publish(change);
+    this.#publishHinted(change);
     return change.partitions.length > 0;
+  }
+
+  /** Updates the leaders of many partitions at once, as `applyHint` does. */
+  applyLeaders(topics: readonly TopicLeaders[]): void {
+    const partitions = topics.flatMap(({ topicId, partitions: leaders }) =>
+      leaders.flatMap(({ partition, ...leader }) => {
+        if (this.view.partition(topicId, partition) === undefined) this.#watchCheck.suspect();
+        return this.view.applyHint(topicId, partition, { ...leader, address: '' }).partitions;
+      }),
+    );
+    this.#publishHinted({ ...NO_CHANGE, partitions });
+  }
+
+  /** Set while the watched broker names no controller. */
+  get doubt(): Doubt | undefined {
+    return this.#watchCheck.doubt;
   }
 
   /** Asks another broker for metadata. Calls in quick succession are combined. */
@@ -209,7 +229,7 @@ export class Metadata {
       .call(MetadataService.getMetadata, { topics: [] }, options)
       .then((metadata) => {
         if (this.#closed) return;
-        this.#switchIfBehind(metadata.version);
+        this.#watchCheck.compare(metadata);
         this.#publish(this.view.applyMetadata(metadata, true));
       })
       .catch((error: unknown) => {
@@ -424,6 +444,7 @@ export class Metadata {
     this.contact.heard(address);
     this.#publish(this.view.apply(update));
     this.#rollbackCheck.onUpdate(update);
+    this.#watchCheck.onUpdate(address, update);
     if (!update.full || this.#isReady) return;
     this.#isReady = true;
     this.#ready.resolve();
@@ -449,15 +470,10 @@ export class Metadata {
     this.#retryTimer = this.#ports.timers.after(waitMs, () => this.#watchNext());
   }
 
-  /** Moves our metadata stream to another broker if the current one has lagged since the previous refresh. */
-  #switchIfBehind(version: number): void {
-    const watched = this.#watch?.version ?? 0;
-    if (this.#aheadVersion !== undefined && watched < this.#aheadVersion) {
-      this.#aheadVersion = undefined;
-      this.#watch?.cancel('its metadata is older than that of other brokers');
-      return;
-    }
-    this.#aheadVersion = version > watched ? version : undefined;
+  /** Publishes a change that the watch should have told. */
+  #publishHinted(change: ViewChange): void {
+    if (change.partitions.length > 0) this.#watchCheck.suspect();
+    this.#publish(change);
   }
 
   #publish(change: ViewChange): void {

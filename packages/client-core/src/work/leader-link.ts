@@ -10,7 +10,7 @@
  * arrived.
  *
  * After a disconnect, the leader keeps the locks for a grace period. The worker drops its jobs
- * after a shorter time (the lease), counted from the leader's last message, so before another
+ * after a shorter time (the `WorkerLease`), counted from when the leader last vouched, so before another
  * worker gets them. The exception is `LinkEvents.awaitsFailover`, with which a silent link only retires.
  */
 import { ERRORS } from '@relevo/base/errors';
@@ -24,23 +24,19 @@ import type {
   CancelledJob,
   ClaimAnswer,
   JobAction,
+  JobOutcome,
   LeaderWorkRequest,
   LockedJobs,
   OpenLeaderWork,
   PartitionClaim,
   ReceivedWorkResponse,
   TopicCredit,
+  TopicLeaders,
 } from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
 import type { Entry } from './pending-acknowledgements.ts';
+import { WorkerLease } from './worker-lease.ts';
 
-/** How long a leader is assumed to keep a disconnected worker's locks, until it reports the real value. */
-const ASSUMED_GRACE_MS = 3_000;
-/**
- * The leader keeps a disconnected worker's job locks for a grace period. The worker drops its jobs
- * once the leader has been silent for this fraction of that period, so before others can get them.
- */
-const LEASE_PART = 0.75;
 const HEARTBEAT_PART = 1 / 6;
 /** A link with jobs sends more heartbeats, so that more of its lease is left to find a new leader. */
 const BUSY_HEARTBEAT_PART = 1 / 12;
@@ -87,6 +83,8 @@ export interface LinkEvents {
   awaitsFailover(): boolean;
   /** Called with each message from the leader, before its jobs are passed on. */
   onRules(response: ReceivedWorkResponse): void;
+  /** Called when the leader names new leaders, or with none when it refuses a request because it does not lead. */
+  onLeaders(leaders: readonly TopicLeaders[]): void;
   onJob(job: HeldJob): void;
   /** Called after each message from the leader is processed. */
   onHeard(): void;
@@ -122,8 +120,7 @@ export class LeaderLink implements JobOrigin {
   #isStopped = false;
   #mustSend = false;
   #lockMs = Infinity;
-  #graceMs = ASSUMED_GRACE_MS;
-  #leaseStartMs: number;
+  readonly #lease: WorkerLease;
   #heartbeatMs = 0;
   #ticker: TimerHandle | undefined;
   #linger: TimerHandle | undefined;
@@ -137,7 +134,7 @@ export class LeaderLink implements JobOrigin {
       const rank = open.prioritized ? index : 0;
       return { rank, credit: 0, unsent: 0, isDrained: false, turn: 0, askedMs: 0 };
     });
-    this.#leaseStartMs = deps.clock.monotonicMs();
+    this.#lease = new WorkerLease(deps.clock.monotonicMs());
     this.#connect();
     this.#scheduleTick();
   }
@@ -152,7 +149,7 @@ export class LeaderLink implements JobOrigin {
 
   /** How long the worker may go on with its jobs after the leader has last vouched for them. */
   get leaseMs(): number {
-    return this.#graceMs * LEASE_PART;
+    return this.#lease.durationMs;
   }
 
   /** Notes that the leader has restarted a job's lock, in answer to a message that was sent at `sentMs`. */
@@ -224,7 +221,7 @@ export class LeaderLink implements JobOrigin {
     const jobs = new Set([...[...this.#held].filter(hasMoved), ...finished]);
     for (const job of jobs) {
       this.#held.delete(job);
-      job.handOverMs = this.#leaseStartMs + this.leaseMs;
+      job.handOverMs = this.#lease.startMs + this.leaseMs;
     }
     return { jobs, entries };
   }
@@ -305,6 +302,7 @@ export class LeaderLink implements JobOrigin {
     this.#stream = stream;
     const resumes = this.#state !== 'active';
     this.#heartbeatMs = this.#deps.clock.monotonicMs();
+    this.#lease.sentHeartbeat(this.#heartbeatMs);
     const open = { ...this.#open, resumes, receiveBytesMax: RPC_MESSAGE_BYTES_MAX, canClaim: true };
     this.#send({ open, stop: resumes });
   }
@@ -313,11 +311,14 @@ export class LeaderLink implements JobOrigin {
     const tickMs = this.#tickMs;
     this.#isAnswered = true;
     this.#isStopped ||= response.stopped;
-    this.#leaseStartMs = Math.max(this.#leaseStartMs, response.clockMs);
     this.#lockMs = response.lockMs;
-    this.#graceMs = response.graceMs;
+    this.#lease.graceMs = response.graceMs;
     if (this.#tickMs < tickMs) this.#scheduleTick();
     this.#events.onRules(response);
+    // The leader does not vouch for the jobs that it calls lost. So those that move to a new leader
+    // must leave before the lease is renewed.
+    if (response.leaders?.length) this.#events.onLeaders(response.leaders);
+    this.#lease.renew(response.clockMs);
     this.#takesClaims = response.takesClaims === true;
     this.#pending.retryForMs = this.#takesClaims ? this.leaseMs : 0;
     const nowMs = this.#deps.clock.monotonicMs();
@@ -327,7 +328,10 @@ export class LeaderLink implements JobOrigin {
       this.#claims.delete(answer.id);
     }
     if (this.#state === 'closed') return;
+    if (response.outcomes.some(isNotLeader) || response.claims?.some(isNotLeader))
+      this.#events.onLeaders([]);
     for (const jobs of response.jobs) this.#onJobs(jobs, response);
+    if (response.lost?.length) this.loseJobs(isAmong(response.lost), NEW_LEADER);
     if (response.cancelled?.length) this.#onCancelled(response.cancelled);
     for (const topic of response.drained) {
       const source = this.sources[topic];
@@ -341,13 +345,9 @@ export class LeaderLink implements JobOrigin {
   }
 
   #onCancelled(cancelled: readonly CancelledJob[]): void {
-    const names = new Set(cancelled.map((job) => `${job.topicId} ${job.partition} ${job.offset}`));
+    const isCancelled = isAmong(cancelled);
     for (const job of this.#held) {
-      if (
-        job.isCancelled ||
-        !names.has(`${job.topicId} ${job.record.partition} ${job.record.offset}`)
-      )
-        continue;
+      if (job.isCancelled || !isCancelled(job)) continue;
       job.isCancelled = true;
       job.onLost?.({ code: 'INVALID_RECORD_STATE', message: 'the job was cancelled' });
     }
@@ -415,7 +415,7 @@ export class LeaderLink implements JobOrigin {
   }
 
   get #tickMs(): number {
-    return Math.min(this.#lockMs, this.#graceMs) / TICKS;
+    return Math.min(this.#lockMs, this.#lease.graceMs) / TICKS;
   }
 
   /** A safety margin: the worker treats a job's lock as expired this long before the leader does. */
@@ -423,30 +423,38 @@ export class LeaderLink implements JobOrigin {
     return 2 * this.#tickMs;
   }
 
-  #scheduleTick(): void {
+  #scheduleTick(isHurried = false): void {
     const { clock, timers } = this.#deps;
-    const dueMs = clock.monotonicMs() + this.#tickMs;
+    const dueMs = clock.monotonicMs() + (isHurried ? 0 : this.#tickMs);
     this.#ticker?.cancel();
-    this.#ticker = timers.after(this.#tickMs, () => this.#tick(dueMs));
+    if (!isHurried) {
+      this.#ticker = timers.after(this.#tickMs, () => this.#tick(dueMs));
+      return;
+    }
+    let isCancelled = false;
+    this.#ticker = { cancel: () => void (isCancelled = true) };
+    timers.soon(() => {
+      if (!isCancelled) this.#tick(dueMs);
+    });
   }
 
   #tick(dueMs: number): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    // If this timer fired late, our event loop was blocked, and messages from the leader may be
-    // waiting unread. So restart the timeout for a silent leader.
-    if (nowMs - dueMs >= LATE_MS) this.#leaseStartMs = nowMs;
-    const silentMs = nowMs - this.#leaseStartMs;
-    if (silentMs >= this.leaseMs) {
+    if (nowMs - dueMs >= LATE_MS) this.#lease.blocked(nowMs, this.#hasJobs);
+    if (this.#lease.tick(nowMs)) {
+      const silentMs = nowMs - this.#lease.startMs;
       const why = `the leader at ${this.address} has not answered for ${Math.round(silentMs)} ms`;
       this.#broken(new RpcError('UNAVAILABLE', why));
       const waits = this.#hasJobs && silentMs < FAILOVER_MAX_MS && this.#events.awaitsFailover();
       if (!waits) return this.abort(why);
     }
-    this.#scheduleTick();
+    // While a handler computes in steps, a timer would fire only after every second step.
+    this.#scheduleTick(nowMs - dueMs >= this.#tickMs);
     const heartbeatPart = this.#held.size > 0 ? BUSY_HEARTBEAT_PART : HEARTBEAT_PART;
     if (this.#stream === undefined) this.#connect();
-    else if (nowMs - this.#heartbeatMs >= this.#graceMs * heartbeatPart) {
+    else if (nowMs - this.#heartbeatMs >= this.#lease.graceMs * heartbeatPart) {
       this.#heartbeatMs = nowMs;
+      this.#lease.sentHeartbeat(nowMs);
       this.#send({});
     }
     for (const source of this.sources) {
@@ -494,6 +502,14 @@ export class LeaderLink implements JobOrigin {
     this.#events.onChanged();
   }
 }
+
+function isAmong(jobs: readonly CancelledJob[]): (job: HeldJob) => boolean {
+  const names = new Set(jobs.map((job) => `${job.topicId} ${job.partition} ${job.offset}`));
+  return ({ topicId, record }) => names.has(`${topicId} ${record.partition} ${record.offset}`);
+}
+
+const isNotLeader = ({ error }: JobOutcome): boolean =>
+  error === ERRORS.NOT_LEADER_OR_FOLLOWER.number;
 
 const CANNOT_POSTPONE: JobFailure = {
   code: 'UNSUPPORTED_VERSION',

@@ -111,6 +111,16 @@ export interface LockedJobs {
   readonly records: readonly JobRecord[];
 }
 
+/** The new leaders of some partitions of a topic. A `brokerId` of -1 means that there is none. */
+export interface TopicLeaders {
+  readonly topicId: string;
+  readonly partitions: readonly {
+    readonly partition: number;
+    readonly brokerId: number;
+    readonly leaderEpoch: number;
+  }[];
+}
+
 export interface LeaderWorkResponse {
   readonly clockMs: number;
   readonly lockMs: number;
@@ -126,6 +136,8 @@ export interface LeaderWorkResponse {
   readonly claims: readonly ClaimAnswer[];
   readonly cancelled: readonly CancelledJob[];
   readonly problems: readonly ReaderProblem[];
+  readonly leaders: readonly TopicLeaders[];
+  readonly lost: readonly CancelledJob[];
 }
 
 type MayLack<Message, Key extends keyof Message> = Omit<Message, Key> & Partial<Pick<Message, Key>>;
@@ -138,5 +150,5 @@ export interface ReceivedWorkRequest extends Omit<MayLack<LeaderWorkRequest, 'cl
 /** A response as a worker gets it. Between brokers, an older leader leaves out the newer fields. */
 export type ReceivedWorkResponse = MayLack<
   LeaderWorkResponse,
-  'takesClaims' | 'isUnordered' | 'claims' | 'cancelled' | 'problems'
+  'takesClaims' | 'isUnordered' | 'claims' | 'cancelled' | 'leaders' | 'lost' | 'problems'
 >;

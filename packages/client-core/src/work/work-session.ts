@@ -15,6 +15,7 @@ import { GIVE_BACK, WORKER_JOBS_MAX } from './held-job.ts';
 import type { HeldJob } from './held-job.ts';
 import { LeaderLink } from './leader-link.ts';
 import type { LinkDeps } from './leader-link.ts';
+import type { TopicLeaders } from './leader-messages.ts';
 
 export interface SessionOptions {
   readonly group: string;
@@ -42,6 +43,8 @@ export interface SessionOwner {
   onHeard(): void;
   /** A leader cannot be reached. The session keeps trying. */
   onUnreachable?(): void;
+  /** A leader has named new leaders. With none, it has said only that it does not lead. */
+  onLeaders?(leaders: readonly TopicLeaders[]): void;
   /** A leader has refused the worker for good. */
   onFailed(error: RpcError): void;
 }
@@ -234,6 +237,7 @@ export class WorkSession {
         this.#handOvers.areSupported ||= takesClaims;
         this.#clusterLeaseMs = takesClaims && isUnordered ? link.leaseMs : 0;
       },
+      onLeaders: (leaders) => this.#owner.onLeaders?.(leaders),
       onJob: (job) => {
         if (this.#handOvers.isLate(job)) return link.acknowledge(job, GIVE_BACK);
         const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);

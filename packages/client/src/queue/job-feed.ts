@@ -80,6 +80,8 @@ export class JobFeed {
           this.#handOut();
         },
         onUnreachable: () => metadata.refresh(),
+        onLeaders: (leaders) =>
+          leaders.length > 0 ? metadata.applyLeaders(leaders) : metadata.refresh(),
         onFailed: (error) => onFailed(callError(`queue "${group}"`, error)),
       },
     );

@@ -204,6 +204,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const { oldestMs, troubles } = queue.#watch.state();
     const problems = [
       ...waitProblems('unavailable', queue.#membership?.joining ?? queue.#feed.stall, ports.clock),
+      // Queues need a controller. Without one, a worker may also be missing the jobs of new leaders.
+      ...waitProblems('unavailable', metadata.doubt, ports.clock),
       ...missingTopics(queue.#settings.topics, metadata.view),
       ...troubles.map(handlerProblem),
     ];

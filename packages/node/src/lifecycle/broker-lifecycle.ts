@@ -220,15 +220,21 @@ export class BrokerLifecycle {
    * that the machine was suspended.
    */
   get certain(): boolean {
-    const { clock } = this.#deps;
     const informed = this.#lastInformed();
     if (this.fenced || informed === undefined) return false;
-    const { atMs, wallMs } = informed;
     // A broker that has reported a bad disk or asked to shut down may be removed from the ISRs at
     // any moment, however recent its last heartbeat is.
-    if (atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
-    const agoMs = Math.max(clock.monotonicMs() - atMs, hostClock(clock).wallMs() - wallMs);
-    return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
+    if (informed.atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
+    return this.metadataAgeMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
+  }
+
+  /** This broker has applied every metadata change that is older than this. Infinity: it cannot tell. */
+  get metadataAgeMs(): number {
+    const { clock } = this.#deps;
+    const informed = this.#lastInformed();
+    if (informed === undefined) return Infinity;
+    const { atMs, wallMs } = informed;
+    return Math.max(clock.monotonicMs() - atMs, hostClock(clock).wallMs() - wallMs);
   }
 
   /**

@@ -8,6 +8,7 @@ import type { CancelledJob } from '@relevo/client-core/work/leader-messages';
 import { SILENCE_MS } from '@relevo/groups/member-stream';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { WorkerDeps } from './queue-stream.ts';
+import { Vouching } from './vouching.ts';
 
 /**
  * The most disconnected workers that get a timer to release their jobs. The jobs of further workers
@@ -26,15 +27,18 @@ export class Holders {
   readonly #deps: WorkerDeps;
   readonly #connected = new Map<string, Call>();
   readonly #away = new Map<string, TimerHandle>();
+  /** For each holder that is connected or may resume. */
+  readonly #vouchings = new Map<string, Vouching>();
   /** The monotonic time when a worker first connected while this broker had a lease. */
   #firstServedMs: number | undefined;
 
   constructor(graceMs: number, deps: WorkerDeps) {
     this.graceMs = graceMs;
     this.#deps = deps;
-    deps.shares.watchCancellations((holder, job) =>
-      this.#connected.get(keyOf(holder))?.cancelled(job),
-    );
+    deps.shares.watchLocks({
+      cancelled: (holder, job) => this.#connected.get(keyOf(holder))?.cancelled(job),
+      orphaned: (holder, job) => this.#vouchings.get(keyOf(holder))?.orphaned(job),
+    });
   }
 
   /**
@@ -42,7 +46,7 @@ export class Holders {
    * earlier stream. Throws INVALID_RECORD_STATE if the member wants to resume, but its locks were
    * already released.
    */
-  connect(holder: ShareMember, call: Call, resumes: boolean): void {
+  connect(holder: ShareMember, call: Call, resumes: boolean): Vouching {
     const key = keyOf(holder);
     const earlier = this.#connected.get(key);
     if (this.#deps.partitions.hasLease()) this.#firstServedMs ??= this.#deps.clock.monotonicMs();
@@ -56,6 +60,10 @@ export class Holders {
         `"${holder.member}" has opened another stream: use one per holder`,
       ),
     );
+    const known = resumes ? this.#vouchings.get(key) : undefined;
+    const vouching = known ?? new Vouching(holder, this.graceMs, this.#deps);
+    this.#vouchings.set(key, vouching);
+    return vouching;
   }
 
   /**
@@ -66,7 +74,7 @@ export class Holders {
     const key = keyOf(holder);
     if (this.#connected.get(key) !== call) return;
     this.#connected.delete(key);
-    if (this.#away.size >= AWAY_MAX) return;
+    if (this.#away.size >= AWAY_MAX) return void this.#vouchings.delete(key);
     const { queueSettings, timers } = this.#deps;
     // If the worker was silent for long, the connection may have timed out although the worker is
     // only busy. Then keep its jobs locked for the full lock duration.
@@ -80,6 +88,7 @@ export class Holders {
   release(holder: ShareMember): void {
     this.#connected.delete(keyOf(holder));
     this.#away.delete(keyOf(holder));
+    this.#vouchings.delete(keyOf(holder));
     this.#deps.shares.releaseAll(holder);
   }
 

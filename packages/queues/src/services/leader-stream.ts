@@ -16,7 +16,9 @@ import type {
   PartitionClaim,
   RangeAcknowledgement,
   ReceivedWorkRequest,
+  TopicLeaders,
 } from '@relevo/client-core/work/leader-messages';
+import type { LiveTopic } from '@relevo/controller/image';
 import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
 import { memberIdOf } from '@relevo/coordination/shares/claimants';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
@@ -31,6 +33,7 @@ import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 import { TopicFeed } from './topic-feed.ts';
 import type { FeedOwner } from './topic-feed.ts';
+import type { Vouching } from './vouching.ts';
 
 /** When estimating a worker's clock, the broker assumes that it runs at most 1% slower than the broker's own. */
 const CLOCK_RATE_MIN = 0.99;
@@ -47,17 +50,15 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   readonly #priorities: JoinedPriorities;
   readonly #deps: WorkerDeps;
   #holder: ShareMember | undefined;
+  #vouching: Vouching | undefined;
   #topics: readonly string[] = [];
+  /** Each topic as it was when the worker was last told its leaders. */
+  readonly #toldTopics = new Map<string, LiveTopic>();
   #feeds: readonly TopicFeed[] = [];
   #state: 'working' | 'stopping' | 'ended' = 'working';
   /** When the worker's last request arrived, by this broker's clock. */
   #heardMs = 0;
   #workerMs = -Infinity;
-  /**
-   * The last time, by the worker's clock, at which this broker confirmed the worker's job locks. If
-   * no newer confirmation arrives, the worker stops its jobs before the broker would release them.
-   */
-  #vouchedMs = 0;
   #unanswered = 0;
   #isBlocked = false;
   #isPaused = false;
@@ -115,6 +116,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       }
       feed.changeCredit(change);
     }
+    if (open !== undefined) this.#tellLeaders();
     if (wasSilent || open !== undefined) this.#reviewFeeds();
     if (stop || credits.length + acknowledgements.length === 0) this.#next();
     this.#reviewPause();
@@ -123,10 +125,12 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   onDrain(): void {
     this.#isBlocked = false;
     this.#reviewPause();
+    this.#tellLeaders();
     this.#reviewFeeds();
   }
 
   imageChanged(): void {
+    this.#tellLeaders();
     this.#reviewFeeds();
   }
 
@@ -175,7 +179,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
     }
     const holder = { group: open.group, member: open.holder, canClaim: open.canClaim };
-    this.#holders.connect(holder, this, open.resumes);
+    this.#vouching = this.#holders.connect(holder, this, open.resumes);
     this.#topics = open.topics;
     this.#holder = holder;
     const owner = this.#feedOwner(holder, open);
@@ -209,6 +213,26 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       },
       onFailed: this.#call.fail,
     };
+  }
+
+  /** Names new leaders to the worker. It asks for no partition by name, so no refusal would show that its metadata is stale. */
+  #tellLeaders(): void {
+    if (this.#isBlocked) return;
+    for (const name of this.#topics) {
+      const topic = this.#deps.image().topicsByName.get(name);
+      const told = this.#toldTopics.get(name);
+      if (topic === undefined || topic === told) continue;
+      this.#toldTopics.set(name, topic);
+      const before = told?.id === topic.id ? told.partitions : [];
+      // To keep the first message small, it names only the partitions that have ever moved.
+      const firstEpoch = told === undefined ? 0 : -1;
+      const partitions = topic.partitions.flatMap(({ leader: brokerId, leaderEpoch }, partition) =>
+        leaderEpoch > (before[partition]?.leaderEpoch ?? firstEpoch)
+          ? { partition, brokerId, leaderEpoch }
+          : [],
+      );
+      if (partitions.length > 0) this.#next().leaders.push({ topicId: topic.id, partitions });
+    }
   }
 
   /** Passes a claim on. It can name only the topics of this stream, whose rights are checked with each message. */
@@ -275,6 +299,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
         outcomes: [],
         claims: [],
         cancelled: [],
+        leaders: [],
         warning: '',
       };
       this.#deps.timers.soon(() => this.#flush());
@@ -285,16 +310,15 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   #flush(): void {
     const outbox = this.#outbox;
     this.#outbox = undefined;
-    if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
+    const vouching = this.#state === 'ended' ? undefined : this.#vouching;
+    if (outbox === undefined || this.#holder === undefined || vouching === undefined) return;
     const settings = this.#deps.queueSettings.of(this.#holder.group);
     this.#call.caller.allowSilence?.(settings.recordLockDurationMs);
-    // In a key-ordered queue, confirm the worker's job locks only while this broker is sure to be
-    // the leader. Without confirmations the worker stops, before a new leader can give jobs with
-    // the same keys to another worker.
     const isUnordered = settings.ordering !== 'key';
-    if (isUnordered || this.#deps.partitions.hasLease()) this.#vouchedMs = this.#workerClockMs();
+    const workerMs = this.#workerClockMs();
+    const lost = vouching.takeLost();
     const hasRoom = this.#call.stream.send({
-      clockMs: this.#vouchedMs,
+      clockMs: isUnordered ? workerMs : vouching.until(workerMs),
       lockMs: settings.recordLockDurationMs,
       attemptsMax: settings.deliveryCountLimit,
       graceMs: this.#holders.graceMs,
@@ -306,7 +330,9 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       takesClaims: hasJobsLevel(this.#deps.image()),
       isUnordered,
       claims: outbox.claims,
-      cancelled: outbox.cancelled,
+      cancelled: lost.length === 0 ? outbox.cancelled : [...outbox.cancelled, ...lost],
+      leaders: outbox.leaders,
+      lost,
       problems: this.#problemsOf(this.#holder.group),
     });
     if (!hasRoom) this.#isBlocked = true;
@@ -341,6 +367,7 @@ interface Outbox {
   readonly outcomes: JobOutcome[];
   readonly claims: ClaimAnswer[];
   readonly cancelled: CancelledJob[];
+  readonly leaders: TopicLeaders[];
   warning: string;
 }
 

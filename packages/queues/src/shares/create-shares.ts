@@ -68,7 +68,7 @@ export function createShares(
   const deps: ShareDeps = {
     ...common,
     rateLimits,
-    cancellationWatchers: new Set(),
+    lockWatchers: new Set(),
     cache: new BatchCache(),
     reads: new ReadTurns(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
@@ -87,7 +87,10 @@ export function createShares(
     acknowledge: (request, done) => led.acknowledge(request, done),
     releaseAll: (member, partitions) => led.releaseAll(member, partitions),
     claim: (request, done) => led.claim(request, done),
-    watchCancellations: (watcher) => void deps.cancellationWatchers.add(watcher),
+    watchLocks: (watcher) => void deps.lockWatchers.add(watcher),
+    holds: ({ group, member }, job) =>
+      led.find(group, job)?.jobs?.window.find(job.offset)?.member === member,
+    doubtMs: () => led.doubtMs,
     problemsOf: (group) => led.problems.get(group) ?? [],
     cancel: (group, at, offset) => admin.cancel(group, at, offset),
     failed: (query) => admin.failed(query),
@@ -105,7 +108,7 @@ export function createShares(
       rateLimits.imageChanged();
       coordinators.imageChanged(delta);
       reminders.schedule();
-      for (const share of led.all) share.settingsChanged();
+      led.imageChanged();
     },
     stop: () => {
       reminders.stop();

@@ -14,7 +14,7 @@ import { topicAt } from './partition-leaders.ts';
 export interface DeliveryLeaseDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
-  readonly lifecycle: Pick<BrokerLifecycle, 'knowsElections'> | undefined;
+  readonly lifecycle: Pick<BrokerLifecycle, 'knowsElections' | 'metadataAgeMs'> | undefined;
 }
 
 export class DeliveryLease {
@@ -32,6 +32,11 @@ export class DeliveryLease {
     const { lifecycle, image } = this.#deps;
     const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch;
     return lifecycle?.knowsElections === true && leaderEpoch === at.leaderEpoch;
+  }
+
+  /** For how long a leader that this broker has not heard of may have had a partition's state. Usually 0. */
+  get doubtMs(): number {
+    return Math.max(0, (this.#deps.lifecycle?.metadataAgeMs ?? Infinity) - this.durationMs);
   }
 
   elected(held: HeldPartition): void {

@@ -47,6 +47,8 @@ export class LedShares {
    */
   readonly #ending = new Map<string, RunningShare>();
   readonly #all = new Set<RunningShare>();
+  /** The share partitions whose epoch has ended in the metadata. They serve until their replicas have changed roles. */
+  #outdated: readonly RunningShare[] = [];
   readonly #acquisitions = new Set<Acquisition>();
   readonly #unwatch: () => void;
   #problems: ReadonlyMap<string, readonly ReaderProblem[]> = new Map();
@@ -84,6 +86,17 @@ export class LedShares {
   /** For each queue with a stalled partition on this broker: the jobs that hold them up. */
   get problems(): ReadonlyMap<string, readonly ReaderProblem[]> {
     return this.#problems;
+  }
+
+  /** See `ShareIo.doubtMs`. */
+  get doubtMs(): number {
+    if (this.#outdated.length > 0) this.#outdated = this.#outdated.filter(({ jobs }) => jobs);
+    return this.#outdated.length > 0 ? Infinity : this.#deps.deliveryLease.doubtMs;
+  }
+
+  imageChanged(): void {
+    for (const share of this.#all) share.settingsChanged();
+    this.#outdated = [...this.#all].filter(({ isOutdated }) => isOutdated);
   }
 
   async start(group: string, at: PartitionAddress): Promise<boolean> {
@@ -142,11 +155,12 @@ export class LedShares {
    * this broker must know of no leader that has begun its wait for claims, not even itself.
    */
   #vouchesFor({ group, at }: ClaimRequest): boolean {
-    const { settingsOf, image, partitions } = this.#deps;
+    const { settingsOf, image, partitions, deliveryLease } = this.#deps;
     if (settingsOf(group).ordering !== 'key') return true;
     const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch ?? Infinity;
     return (
       partitions.hasLease() &&
+      deliveryLease.doubtMs === 0 &&
       leaderEpoch <= at.leaderEpoch &&
       this.find(group, at)?.jobs === undefined
     );

@@ -36,6 +36,7 @@ import { jobsIn } from '../rate/permits.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { JobReader } from './job-reader.ts';
 import { hasJobsLevel } from './jobs-level.ts';
+import { topicAt } from './partition-leaders.ts';
 import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { ClaimOutcome, ClaimRequest } from './share-io.ts';
@@ -169,6 +170,12 @@ export class RunningShare {
       .record(offset)
       .catch((error: unknown) => void this.#readRefusal(error));
     return record?.key ? new Uint8Array(record.key.subarray(0, KEY_BYTES_MAX)) : undefined;
+  }
+
+  /** Whether the metadata has a later leader epoch. */
+  get isOutdated(): boolean {
+    const known = topicAt(this.#deps.image(), this.#id)?.partitions[this.#id.partition];
+    return (known?.leaderEpoch ?? -1) > this.leaderEpoch;
   }
 
   get leaderEpoch(): number {
@@ -395,6 +402,7 @@ export class RunningShare {
       this.close(refusal);
       return false;
     }
+    this.#tellOrphaned();
     this.#state = 'ending';
     this.#takeoverMs = this.#deps.clock.monotonicMs() + this.#deps.deliveryLease.durationMs;
     this.#whyClosed = refusal;
@@ -427,6 +435,7 @@ export class RunningShare {
 
   close(refusal?: Refusal): void {
     if (this.#state === 'closed') return;
+    this.#tellOrphaned();
     this.#state = 'closed';
     this.#whyClosed = refusal;
     this.#timer?.cancel();
@@ -480,8 +489,20 @@ export class RunningShare {
     for (const offset of offsets) {
       const member = this.jobs?.window.find(offset)?.member;
       if (member === undefined) continue;
-      for (const watcher of this.#deps.cancellationWatchers)
-        watcher({ group, member }, { topicId, partition, offset });
+      for (const watcher of this.#deps.lockWatchers)
+        watcher.cancelled({ group, member }, { topicId, partition, offset });
+    }
+  }
+
+  /** Reports the running jobs whose keys the next share partition will hand out, unless they are claimed there. */
+  #tellOrphaned(): void {
+    if (this.#settings.ordering !== 'key') return;
+    const { group, topicId, partition } = this.#id;
+    for (const { member, firstOffset, lastOffset } of this.jobs?.window.ranges ?? []) {
+      if (member === undefined) continue;
+      for (let offset = firstOffset; offset <= lastOffset; offset++)
+        for (const watcher of this.#deps.lockWatchers)
+          watcher.orphaned({ group, member }, { topicId, partition, offset });
     }
   }
 

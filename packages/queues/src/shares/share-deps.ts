@@ -14,7 +14,7 @@ import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
 import type { ReadTurns } from './read-turns.ts';
-import type { CancellationWatcher } from './share-io.ts';
+import type { LockWatcher } from './share-io.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
 export interface ShareDeps extends Pick<
@@ -36,7 +36,7 @@ export interface ShareDeps extends Pick<
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
   readonly rateLimits: RateLimits;
-  readonly cancellationWatchers: Set<CancellationWatcher>;
+  readonly lockWatchers: Set<LockWatcher>;
   readonly cache: BatchCache;
   readonly reads: ReadTurns;
   /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */

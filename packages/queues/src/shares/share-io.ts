@@ -30,7 +30,12 @@ export interface ClaimRequest extends ShareMember {
 /** Why a leader cannot decide on a worker's claims now, or else the reason for each claim that it has refused. */
 export type ClaimOutcome = Refusal | ReadonlyMap<JobClaim, string>;
 
-export type CancellationWatcher = (holder: ShareMember, job: CancelledJob) => void;
+export interface LockWatcher {
+  /** Called for each cancelled job that a member holds here, repeatedly until the job's lock ends. */
+  cancelled(holder: ShareMember, job: CancelledJob): void;
+  /** Called for each job that a member holds when a share partition with order per key stops serving. */
+  orphaned(holder: ShareMember, job: CancelledJob): void;
+}
 
 export interface ShareIo {
   /**
@@ -65,8 +70,13 @@ export interface ShareIo {
   /** Locks the jobs that a worker has from earlier leaders for it again. See `ClaimAnswer` in `queues.proto`. */
   claim(request: ClaimRequest, done: (outcome: ClaimOutcome) => void): void;
 
-  /** Calls `watcher` for each cancelled job that a member holds here, repeatedly until the job's lock ends. */
-  watchCancellations(watcher: CancellationWatcher): void;
+  watchLocks(watcher: LockWatcher): void;
+
+  /** Whether the job is locked for this member, in a share partition that is serving. */
+  holds(holder: ShareMember, job: CancelledJob): boolean;
+
+  /** For how long another leader may have had the state of a share partition that still serves here. Usually 0. */
+  doubtMs(): number;
 
   /** Returns the jobs that hold up the group's partitions on this broker. It costs one look-up. */
   problemsOf(group: string): readonly ReaderProblem[];

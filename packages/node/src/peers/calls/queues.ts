@@ -293,6 +293,7 @@ const claim = object({
   leaderEpoch: number,
   jobs: array(object({ topicId: string, offset: number, leaderEpoch: number, attempt: number })),
 });
+const newLeader = object({ partition: number, brokerId: number, leaderEpoch: number });
 const lockedJobs = object({
   topic: number,
   topicId: string,
@@ -329,5 +330,7 @@ export const QUEUES_WORK: Stream<Caller, ReceivedWorkRequest, ReceivedWorkRespon
     claims: optional(array(object({ ...outcome, refused: array(object(outcome)) }))),
     cancelled: optional(array(object({ ...ADDRESS, offset: number }))),
     problems: optional(array(object(READER_PROBLEM))),
+    leaders: optional(array(object({ topicId: string, partitions: array(newLeader) }))),
+    lost: optional(array(object({ ...ADDRESS, offset: number }))),
   }),
 };

@@ -1964,7 +1964,10 @@ function readRangeAcknowledgement(decoder: Decoder, end: number): RangeAcknowled
 }
 
 export interface LeaderWorkResponse {
-  /** The worker's clock showed at least this when the message was sent. */
+  /**
+   * The worker's clock showed at least this when the message was sent. With order per key, it stays behind while the
+   * broker cannot vouch for the holder's jobs. Stop them three quarters of `grace_ms` after this time.
+   */
   readonly clockMs: number;
   /** The current lock duration of the group. */
   readonly lockMs: number;
@@ -1989,6 +1992,15 @@ export interface LeaderWorkResponse {
    * until their locks end, and claim them at the next leader.
    */
   readonly isUnordered: boolean;
+  /**
+   * The partitions of the worker's topics that are new or have a new leader epoch. At first: those with an epoch above 0.
+   */
+  readonly leaders: readonly TopicLeaders[];
+  /**
+   * With order per key: jobs whose locks have ended here, as at a change of leader. Stop those that you are not claiming
+   * at a new leader. They are listed once, and also in `cancelled`, for workers that do not read this field.
+   */
+  readonly lost: readonly CancelledJob[];
   /** The jobs that hold up partitions of this leader, up to 10. Repeated in every message. */
   readonly problems: readonly ReaderProblem[];
 }
@@ -2008,6 +2020,8 @@ export const leaderWorkResponse = (init: Partial<LeaderWorkResponse> = {}): Lead
   claims: init.claims ?? [],
   cancelled: init.cancelled ?? [],
   isUnordered: init.isUnordered ?? false,
+  leaders: init.leaders ?? [],
+  lost: init.lost ?? [],
   problems: init.problems ?? [],
 });
 
@@ -2041,6 +2055,10 @@ function sizeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder): 
   for (const item of message.cancelled)
     size += 1 + encoder.close(encoder.open(), sizeCancelledJob(item, encoder));
   if (message.isUnordered) size += 1 + 1;
+  for (const item of message.leaders)
+    size += 1 + encoder.close(encoder.open(), sizeTopicLeaders(item, encoder));
+  for (const item of message.lost)
+    size += 1 + encoder.close(encoder.open(), sizeCancelledJob(item, encoder));
   for (const item of message.problems)
     size += 2 + encoder.close(encoder.open(), ReaderProblemCodec.size(item, encoder));
   return size;
@@ -2104,6 +2122,16 @@ function writeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder):
     encoder.byte(104);
     encoder.bool(message.isUnordered);
   }
+  for (const item of message.leaders) {
+    encoder.byte(114);
+    encoder.nested();
+    writeTopicLeaders(item, encoder);
+  }
+  for (const item of message.lost) {
+    encoder.byte(122);
+    encoder.nested();
+    writeCancelledJob(item, encoder);
+  }
   for (const item of message.problems) {
     encoder.varint(130);
     encoder.nested();
@@ -2125,6 +2153,8 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
   const claims: ClaimAnswer[] = [];
   const cancelled: CancelledJob[] = [];
   let isUnordered: boolean = false;
+  const leaders: TopicLeaders[] = [];
+  const lost: CancelledJob[] = [];
   const problems: ReaderProblem[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -2171,6 +2201,12 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
       case 104:
         isUnordered = decoder.bool();
         break;
+      case 114:
+        leaders.push(readTopicLeaders(decoder, decoder.end()));
+        break;
+      case 122:
+        lost.push(readCancelledJob(decoder, decoder.end()));
+        break;
       case 130:
         problems.push(ReaderProblemCodec.read(decoder, decoder.end()));
         break;
@@ -2193,8 +2229,134 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
     claims,
     cancelled,
     isUnordered,
+    leaders,
+    lost,
     problems,
   };
+}
+
+export interface TopicLeaders {
+  readonly topicId: string;
+  readonly partitions: readonly NewLeader[];
+}
+
+/** Creates a TopicLeaders. Missing fields get proto3's default. */
+export const topicLeaders = (init: Partial<TopicLeaders> = {}): TopicLeaders => ({
+  topicId: init.topicId ?? '',
+  partitions: init.partitions ?? [],
+});
+
+export const TopicLeadersCodec: MessageCodec<TopicLeaders> = messageCodec(
+  sizeTopicLeaders,
+  writeTopicLeaders,
+  readTopicLeaders,
+);
+
+function sizeTopicLeaders(message: TopicLeaders, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  for (const item of message.partitions)
+    size += 1 + encoder.close(encoder.open(), sizeNewLeader(item, encoder));
+  return size;
+}
+
+function writeTopicLeaders(message: TopicLeaders, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  for (const item of message.partitions) {
+    encoder.byte(18);
+    encoder.nested();
+    writeNewLeader(item, encoder);
+  }
+}
+
+function readTopicLeaders(decoder: Decoder, end: number): TopicLeaders {
+  let topicId: string = '';
+  const partitions: NewLeader[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 18:
+        partitions.push(readNewLeader(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partitions };
+}
+
+export interface NewLeader {
+  readonly partition: number;
+  /** -1: there is no leader at the moment. */
+  readonly brokerId: number;
+  readonly leaderEpoch: number;
+}
+
+/** Creates a NewLeader. Missing fields get proto3's default. */
+export const newLeader = (init: Partial<NewLeader> = {}): NewLeader => ({
+  partition: init.partition ?? 0,
+  brokerId: init.brokerId ?? 0,
+  leaderEpoch: init.leaderEpoch ?? 0,
+});
+
+export const NewLeaderCodec: MessageCodec<NewLeader> = messageCodec(
+  sizeNewLeader,
+  writeNewLeader,
+  readNewLeader,
+);
+
+function sizeNewLeader(message: NewLeader, _encoder: Encoder): number {
+  let size = 0;
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.brokerId !== 0) size += 1 + sint32Size(message.brokerId);
+  if (message.leaderEpoch !== 0) size += 1 + sint32Size(message.leaderEpoch);
+  return size;
+}
+
+function writeNewLeader(message: NewLeader, encoder: Encoder): void {
+  if (message.partition !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.partition);
+  }
+  if (message.brokerId !== 0) {
+    encoder.byte(16);
+    encoder.sint32(message.brokerId);
+  }
+  if (message.leaderEpoch !== 0) {
+    encoder.byte(24);
+    encoder.sint32(message.leaderEpoch);
+  }
+}
+
+function readNewLeader(decoder: Decoder, end: number): NewLeader {
+  let partition: number = 0;
+  let brokerId: number = 0;
+  let leaderEpoch: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        partition = decoder.int32();
+        break;
+      case 16:
+        brokerId = decoder.sint32();
+        break;
+      case 24:
+        leaderEpoch = decoder.sint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { partition, brokerId, leaderEpoch };
 }
 
 /** Jobs of one partition. */
