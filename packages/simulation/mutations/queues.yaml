@@ -213,3 +213,68 @@
         job.deliveryCount > 0;
   caughtBy: { scenario: long-jobs, seed: 5 }
   says: key-order
+
+- name: old-leader-keeps-vouching
+  why: After a planned move, the old leader does not say which jobs are lost, and vouches for them.
+  edits:
+    - file: queues/src/shares/running-share.ts
+      right: |-
+        if (this.#settings.ordering !== 'key') return;
+      wrong: |-
+        return;
+  caughtBy: { scenario: drills, profile: stale-older-worker, seed: 1 }
+  says: S8
+
+- name: new-leader-untold
+  why: The old leader does not name the new one, so a worker with stale metadata cannot claim its jobs.
+  edits:
+    - file: queues/src/services/leader-stream.ts
+      right: |-
+        leaders: outbox.leaders,
+      wrong: |-
+        leaders: [],
+  caughtBy: { scenario: drills, profile: stale-worker, seed: 1 }
+  says: S8
+
+- name: unaware-leader-vouches
+  why: A leader vouches for jobs as long as its broker has a lease, although it may have missed a planned election.
+  edits:
+    - file: queues/src/services/vouching.ts
+      right: |-
+        Math.floor(workerMs - shares.doubtMs())
+      wrong: |-
+        workerMs
+  caughtBy: { scenario: drills, profile: unaware-queue-leader, seed: 1 }
+  says: S8
+
+- name: late-timer-restarts-lease
+  why: Each late timer gives a silent leader a new lease.
+  edits:
+    - file: client-core/src/work/worker-lease.ts
+      right: |-
+        this.#blockedMs = nowMs;
+      wrong: |-
+        this.#startMs = nowMs;
+  caughtBy: { scenario: drills, profile: stepping-worker, seed: 1 }
+  says: S8
+
+- name: block-ends-lease
+  why: A worker takes its own block for the silence of its leader.
+  edits:
+    - file: client-core/src/work/worker-lease.ts
+      right: |-
+        return this.#blockedMs <= this.#startMs || heartbeat?.state === 'unanswered';
+      wrong: |-
+        return true;
+  caughtBy: { scenario: drills, profile: stepping-worker, seed: 1 }
+  says: a blocked worker has dropped its jobs
+
+- name: late-watch-kept
+  why: A broker that is cut off keeps the watches that begin after its lease has ended.
+  edits:
+    - file: services/src/core/metadata-watches.ts
+      right: |-
+        this.#redirectInDoubt();
+      wrong: ''
+  caughtBy: { scenario: drills, profile: late-watch, seed: 1 }
+  says: the watch ends

@@ -21,6 +21,7 @@ import { MQTT_TAKEOVER_DRILLS } from './mqtt-takeover-drills.ts';
 import { QUIET_DRILLS } from './quiet-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
+import { WORKER_DRILLS } from './worker-drills.ts';
 
 const SCRIPTS = [
   REPLICATION_DRILLS,
@@ -36,6 +37,7 @@ const SCRIPTS = [
   EXPIRY_DRILLS,
   FUTURE_DRILLS,
   CLOCK_DRILLS,
+  WORKER_DRILLS,
 ].flatMap((drills) => Object.entries(drills));
 
 export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);
