@@ -84,7 +84,7 @@ export async function movingAddress(target: number) {
 /** An HTTP server that never closes a connection. Returns its port. */
 export async function serve(listener: RequestListener): Promise<number> {
   const server = createHttpServer({ keepAliveTimeout: 600_000 }, listener).listen(0, '127.0.0.1');
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   await once(server, 'listening');
   return server.address().port;
 }

@@ -22,12 +22,13 @@ const TRANSFORM = './own.cjs#transform';
 /** Starts a webhook sink for these values. `answer` returns a status, or nothing to leave the request open. */
 async function webhook(name, values, { sink = {}, answer = (_body) => 204, ...settings }) {
   const bodies: string[] = [];
-  const port = await serve(async (request, response) => {
+  const respond = async (request, response) => {
     const body = await text(request);
     bodies.push(body);
     const status = answer(body);
     if (status !== undefined) response.writeHead(status).end();
-  });
+  };
+  const port = await serve((request, response) => void respond(request, response));
   await stage.write(
     name,
     values.map((value) => ({ value, headers: { trace: 'original' } })),
@@ -184,12 +185,12 @@ test('failed connections, 429 and 503 are no attempts', async () => {
 
 test.each([
   [{ transform: TRANSFORM, transformTimeout: 'soon' }, /transformTimeout: use .*s/],
-  [{ transform: TRANSFORM, transformTimeout: '30d' }, 'transformTimeout: use at most 24h'],
+  [{ transform: TRANSFORM, transformTimeout: '30d' }, 'transformTimeout: use at most 24d'],
   [{ transform: TRANSFORM, transformAttempts: 0 }, 'transformAttempts: use a whole number from 1'],
   [{ transformAttempts: 2 }, 'need "transform"'],
   [{ sink: { attempts: 1.5 } }, 'attempts: use a whole number from 1'],
   [{ sink: { attempts: true } }, 'attempts: use a whole number from 1'],
-  [{ sink: { timeout: '30d' } }, 'timeout: use at most 24h'],
+  [{ sink: { timeout: '30d' } }, 'timeout: use at most 24d'],
 ])('%j is refused', async (settings, message) => {
   const sink = { kind: 'http', url: 'http://127.0.0.1', ...settings.sink };
   await expect(stage.pipeline({ name: 'a', topics: 'a', ...settings, sink })).rejects.toThrow(

@@ -39,10 +39,10 @@ export const duration: z.ZodType<number> = quantity('ms');
 /** A setting such as `64MiB`, parsed to bytes. */
 export const size: z.ZodType<number> = quantity('bytes');
 export const count: z.ZodType<number> = z.coerce.number().int().positive();
-/** A duration for a timer, which would fire at once if it were much longer. */
+/** A duration for a timer, which would fire at once if it were longer. */
 export const timeLimit: z.ZodType<number> = duration.refine(
-  (ms) => ms <= 86_400_000,
-  'use at most 24h',
+  (ms) => ms < 2 ** 31,
+  'use at most 24d',
 );
 const WHOLE = 'use a whole number from 1';
 export const attemptCount: z.ZodType<number> = z.preprocess(
