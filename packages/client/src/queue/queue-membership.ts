@@ -44,6 +44,9 @@ export class QueueMembership {
   #timer: TimerHandle | undefined;
   /** The id of the cluster in which this worker has joined the queue; undefined before the first join. */
   #joinedClusterId: string | undefined;
+  #address: string | undefined;
+  /** The last broker that stayed silent. Other calls take turns at the brokers too, so it could be next again. */
+  #silentAddress: string | undefined;
   #failures = 0;
   #isNewStream = true;
   #left: Deferred<void> | undefined;
@@ -67,7 +70,8 @@ export class QueueMembership {
   join(): void {
     const { metadata, connections } = this.#deps;
     const { clusterId } = metadata.view;
-    const channel = connections.channel(metadata.anyBroker.pick());
+    this.#address = metadata.anyBroker.pick(this.#silentAddress);
+    const channel = connections.channel(this.#address);
     const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
       onMessage: (answer) => {
         // Ignore responses if the cluster id has changed since this stream was opened. The stream
@@ -106,6 +110,7 @@ export class QueueMembership {
     this.#timer = this.#deps.ports.timers.after(this.#deps.connections.allowing(withinMs), () => {
       const error = new RpcError('CANCELLED', `the broker has not answered for ${withinMs} ms`);
       const stream = this.#stream;
+      this.#silentAddress = this.#address;
       this.#onEnd(error);
       stream?.cancel(error);
     });
