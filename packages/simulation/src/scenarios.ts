@@ -27,6 +27,7 @@ import { openFilesRun } from './scenarios/open-files.ts';
 import { overloadRun } from './scenarios/overload.ts';
 import { plannedRestartsRun } from './scenarios/planned-restarts.ts';
 import { producerBudgetRun } from './scenarios/producer-budget.ts';
+import { PROGRESS_PROFILES, progressRun } from './scenarios/progress.ts';
 import { queuesRun } from './scenarios/queues.ts';
 import { quietDamageRun } from './scenarios/quiet-damage.ts';
 import { recordIdsRun } from './scenarios/record-ids.ts';
@@ -79,6 +80,7 @@ export type ScenarioName =
   | 'overload'
   | 'planned-restarts'
   | 'producer-budget'
+  | 'progress'
   | 'queues'
   | 'quiet-damage'
   | 'record-ids'
@@ -124,6 +126,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   overload: overloadRun,
   'planned-restarts': plannedRestartsRun,
   'producer-budget': producerBudgetRun,
+  progress: progressRun,
   queues: queuesRun,
   'quiet-damage': quietDamageRun,
   'record-ids': recordIdsRun,
@@ -143,6 +146,7 @@ export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[
   'degraded-brokers': Object.keys(DEGRADATIONS),
   drills: Object.keys(DRILLS),
   'log-injuries': [UNSYNCED_TAILS],
+  progress: Object.keys(PROGRESS_PROFILES),
   'replaced-leaders': Object.keys(REPLACEMENTS),
   swarm: Object.keys(PROFILES),
   'wrong-clocks': Object.keys(CLOCK_PROFILES),

@@ -1,0 +1,117 @@
+/**
+ * A writer, a plain reader, a group, a processor and queue workers run through one long fault.
+ * Each of them must move, or say truly why not (`../checkers/progress-checker.ts`).
+ * Two workers must never run one key at once (`../checkers/key-holders.ts`).
+ */
+import { defined } from '@relevo/base/assert';
+import { KeyHolders } from '../checkers/key-holders.ts';
+import { ProgressChecker, RECOVERY_MS } from '../checkers/progress-checker.ts';
+import { report } from '../cluster/run.ts';
+import type { Scenario } from '../cluster/run.ts';
+import { CLUSTER_SECRET, WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { Applications, PARTITIONS, READERS } from '../workloads/progress/applications.ts';
+import type { ReaderName } from '../workloads/progress/applications.ts';
+import * as clients from '../workloads/progress/client-episodes.ts';
+import * as brokers from '../workloads/progress/cluster-episodes.ts';
+import type { Episode, Roles } from '../workloads/progress/episode.ts';
+import { repeat, scripted } from '../workloads/rig.ts';
+import type { Rig } from '../workloads/rig.ts';
+import type { Prng } from '../world/prng.ts';
+
+interface Profile {
+  readonly episode: Episode;
+  /** The reader that the episode needs. Each other one runs in some seeds. */
+  readonly needs?: ReaderName;
+}
+
+export const PROGRESS_PROFILES: Readonly<Record<string, Profile>> = {
+  'stale-holder': { episode: brokers.staleWatches({ holdsJob: true }), needs: 'workers' },
+  'stale-watches': { episode: brokers.staleWatches({ holdsJob: false }), needs: 'mailer' },
+  'late-timers': { episode: clients.lateTimers, needs: 'workers' },
+  'full-buffer': { episode: brokers.fullBuffer },
+  'no-controller': { episode: brokers.noController },
+  'lost-brokers': { episode: brokers.lostBrokers },
+  'lost-clients': { episode: clients.lostClients },
+  'hanging-handlers': { episode: clients.hangingHandlers },
+  'failing-handlers': { episode: clients.failingHandlers },
+  'rolling-restart': { episode: brokers.rollingRestart },
+  'no-fault': { episode: clients.noFault, needs: 'reader' },
+};
+
+const BROKERS = [0, 1, 2];
+const SETTINGS = {
+  // The partitions of a member that dies unseen wait for this long, and no living client knows why.
+  'group.consumer.session.timeout.ms': '6000',
+  'offsets.topic.num.partitions': '1',
+  'share.coordinator.state.topic.num.partitions': '1',
+  'transaction.state.log.num.partitions': '1',
+};
+const DEFAULT_BUFFER_BYTES = 32 * 1024 * 1024;
+const SMALL_BUFFER_BYTES = 256 * 1024;
+const LOOK_MS = 250;
+
+export const progressRun: Scenario = (seed, options = {}) =>
+  scripted('progress', async ({ world, prng, start }) => {
+    const drawn = prng.pick(Object.keys(PROGRESS_PROFILES));
+    const name = options.profile ?? drawn;
+    const { episode, needs } = defined(PROGRESS_PROFILES[name], `the profile ${name}`);
+    world.note('phase', 'scenario', name);
+    world.count(`progress: ${name}`);
+    const hasOwnController = name === 'no-controller';
+    const rig = await start({
+      ...(hasOwnController && { brokers: BROKERS.length + 1, voters: [brokers.CONTROLLER] }),
+      secrets: () => [CLUSTER_SECRET],
+      settings: (id) =>
+        id === brokers.CONTROLLER ? { ...SETTINGS, 'process.roles': 'controller' } : SETTINGS,
+    });
+    const roles = await createTopics(rig, prng);
+
+    const nowMs = (): number => world.nowMs;
+    const progress = new ProgressChecker(nowMs, (what) => world.count(what));
+    const keys = new KeyHolders(nowMs);
+    // It takes a second of real time to fill the default producers' buffer, so most seeds use a small one.
+    const isSmall = name === 'full-buffer' && prng.chance(0.8);
+    const sure = needs ?? prng.pick(READERS);
+    const applications = new Applications(
+      { world, prng: prng.split('work'), brokers: BROKERS.map(addressOf), progress, keys },
+      {
+        readers: READERS.filter((reader) => reader === sure || prng.chance(0.5)),
+        output: prng.pick(['copies', 'copies', 'audit'] as const),
+        bufferBytes: isSmall ? SMALL_BUFFER_BYTES : undefined,
+      },
+    );
+    const untilWell = async (): Promise<void> => {
+      const sinceMs = world.nowMs + 1_000;
+      const isWell = (): boolean => world.nowMs > sinceMs && progress.isWellSince(sinceMs);
+      await rig.cluster.until(() => (isWell() ? [] : ['C4: not all is well']), 2 * RECOVERY_MS);
+    };
+    await applications.start(rig.client);
+    await untilWell();
+
+    const stopChecking = repeat(() => {
+      report([...keys.check(), ...progress.check()]);
+      return world.sleep(LOOK_MS);
+    });
+    await world.sleep(prng.between(0, 2_000));
+    const bufferBytes = isSmall ? SMALL_BUFFER_BYTES : DEFAULT_BUFFER_BYTES;
+    await episode({ ...rig, ...roles, prng, progress, keys, applications, bufferBytes });
+    world.note('phase', 'scenario', 'healed');
+    await untilWell();
+    await rig.cluster.until(() => rig.cluster.unhealthy());
+    await untilWell();
+    await world.within('the checks end', WITHIN_MS, stopChecking());
+    await Promise.all(applications.services.map((service) => service.kill()));
+  })(seed, options);
+
+/** Creates the topics, all with the same leader. */
+async function createTopics({ client }: Rig, prng: Prng): Promise<Roles> {
+  const leader = prng.pick(BROKERS);
+  const successor = prng.pick(BROKERS.filter((id) => id !== leader));
+  const third = prng.pick(BROKERS.filter((id) => id !== leader && id !== successor));
+  for (const [topic, length] of Object.entries(PARTITIONS)) {
+    const assignment = Array.from({ length }, () => [leader, successor, third]);
+    const config = { 'min.insync.replicas': topic === 'audit' ? '3' : '2' };
+    await client.admin.createTopic({ topic, assignment, config });
+  }
+  return { leader, successor, third };
+}

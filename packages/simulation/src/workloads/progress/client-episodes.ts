@@ -1,0 +1,184 @@
+/** Faults of the applications in the scenario `progress`, and states of theirs that only look like faults. */
+import { defined } from '@relevo/base/assert';
+import { deferred } from '@relevo/client/internal';
+import { check } from '../../cluster/run.ts';
+import { beginLateTimers } from '../../faults/late-timers.ts';
+import { LASTS_MS, lanesOf } from './episode.ts';
+import type { Episode, Setting } from './episode.ts';
+import type { Handled, Service } from './service.ts';
+
+/** `health()` reports a handler after 30 s, and looks at the handlers every 2 s. */
+const HANGING_PATIENCE_MS = 36_000;
+const STEPS_MS = [300, 600, 700, 800, 800];
+
+interface Hang {
+  readonly service: Service;
+  readonly signal: AbortSignal | undefined;
+  readonly end: () => void;
+}
+
+/** Makes the next handler that one of these processes calls hang, until `end` or its signal. Resolves when it hangs. */
+export async function hangNext(
+  { world, progress }: Setting,
+  services: readonly Service[],
+): Promise<Hang> {
+  const hanging = deferred<Hang>();
+  const released = deferred<void>();
+  const hang = async (service: Service, record: Handled, signal?: AbortSignal): Promise<void> => {
+    for (const each of services) each.quirk = undefined;
+    const { host } = service;
+    world.note('fault', host, `hangs at ${record.offset} of ${record.topic}-${record.partition}`);
+    // A loop, which has no signal, takes one record at a time, so all of its partitions wait.
+    const isLoop = signal === undefined;
+    const endTrouble = progress.begin({
+      what: `a handler of ${host} hangs`,
+      host,
+      touches: (lane) => lanesOf(service)(lane) && (isLoop || lane.partition === record.partition),
+      causes: isLoop ? ['hanging', 'unread'] : ['hanging', 'holding'],
+      isCulprit: (partition, offset) => partition === record.partition && offset === record.offset,
+      patienceMs: HANGING_PATIENCE_MS,
+      holdsRecord: true,
+    });
+    const end = (): void => released.resolve();
+    signal?.addEventListener('abort', end);
+    hanging.resolve({ service, signal, end });
+    await released.promise;
+    endTrouble();
+  };
+  for (const service of services) service.quirk = (record, signal) => hang(service, record, signal);
+  return world.within('a handler is called', LASTS_MS, hanging.promise);
+}
+
+export const hangingHandlers: Episode = async (setting) => {
+  const { world, prng, applications } = setting;
+  const names = applications.readers.filter((_, at) => at === 0 || prng.chance(0.6));
+  const hangs = await Promise.all(
+    names.map((name) => hangNext(setting, applications.servicesOf(name))),
+  );
+  await world.sleep(HANGING_PATIENCE_MS + 1_000);
+  for (const { end } of hangs) end();
+};
+
+/** All handlers of some applications throw, as if their database were down. */
+export const failingHandlers: Episode = async ({ world, prng, progress, applications }) => {
+  const names = applications.readers.filter((name) => name !== 'reader' && prng.chance(0.7));
+  const ends = names.map((name) => {
+    const failed = new Set<string>();
+    for (const service of applications.servicesOf(name)) {
+      service.quirk = ({ partition, offset }) => {
+        failed.add(`${partition} ${offset}`);
+        return Promise.reject(new Error('the database is down'));
+      };
+    }
+    return progress.begin({
+      what: `the handlers of "${name}" fail`,
+      touches: ({ application }) => application === name,
+      causes: ['failing', 'holding'],
+      isCulprit: (partition, offset) => failed.has(`${partition} ${offset}`),
+    });
+  });
+  await world.sleep(LASTS_MS);
+  for (const service of applications.services) service.quirk = undefined;
+  for (const end of ends) end();
+};
+
+function blockInSteps({ world, prng, progress, keys }: Setting, service: Service): () => void {
+  const stepMs = prng.pick(STEPS_MS);
+  const what = `${service.host} computes in steps of ${stepMs} ms`;
+  const ends = [
+    beginLateTimers(world, service.host, service.timers, stepMs),
+    progress.begin({ what, touches: lanesOf(service) }),
+  ];
+  keys.blockMs.set(service.host, stepMs);
+  return () => ends.forEach((end) => end());
+}
+
+function cutOff({ world, cluster, progress, keys }: Setting, service: Service): () => void {
+  const { host } = service;
+  world.note('fault', host, 'is cut off');
+  keys.cutOff(host);
+  const ends = [
+    world.cut(host, cluster.hosts),
+    progress.begin({
+      what: `${host} is cut off`,
+      host,
+      touches: lanesOf(service),
+      causes: ['disconnected', 'unavailable'],
+      mustBeTold: true,
+    }),
+  ];
+  return () => ends.forEach((end) => end());
+}
+
+/** Processes compute in long steps, and a worker keeps its job through that. Then they are cut off too. */
+export const lateTimers: Episode = async (setting) => {
+  const { world, prng, applications } = setting;
+  const hang = await hangNext(setting, applications.servicesOf('workers'));
+  const others = applications.services.filter(({ host }) => !host.startsWith('workers'));
+  const victims = [hang.service, prng.pick(others)];
+  const ends = victims.map((service) => blockInSteps(setting, service));
+  await world.sleep(prng.pick([2_000, LASTS_MS - 2_000]) + prng.between(0, 2_000));
+  const reason = String(hang.signal?.reason);
+  check(
+    hang.signal?.aborted === false,
+    `C5 lost-job: ${hang.service.host} is only slow: ${reason}`,
+  );
+  ends.push(...victims.map((service) => cutOff(setting, service)));
+  await world.sleep(LASTS_MS);
+  for (const end of [...ends, hang.end]) end();
+};
+
+/** One process is cut off from all brokers, and another is killed and started. A worker may hold a job meanwhile. */
+export const lostClients: Episode = async (setting) => {
+  const { world, prng, applications } = setting;
+  const workers = applications.servicesOf('workers');
+  const hang = workers.length > 0 ? await hangNext(setting, workers) : undefined;
+  await world.sleep(prng.between(0, 500));
+  const cut = hang && prng.chance(0.5) ? hang.service : prng.pick(applications.services);
+  const mend = cutOff(setting, cut);
+  if (cut !== hang?.service) hang?.end();
+  const others = applications.services.filter((service) => service !== cut);
+  await Promise.all([world.sleep(LASTS_MS), restart(setting, prng.pick(others))]);
+  mend();
+};
+
+/** Kills a process and starts it again. */
+export async function restart(
+  { world, prng, progress, applications }: Setting,
+  service: Service,
+): Promise<void> {
+  const { host } = service;
+  const what = `${host} restarts`;
+  const end = progress.begin({ what, host, touches: lanesOf(service), causes: ['starting'] });
+  await applications.kill(service);
+  await world.sleep(prng.between(0, 1_000));
+  await service.start();
+  end();
+}
+
+/** No fault: readers are idle or paused, a job is delayed, and then a backlog shrinks slowly. */
+export const noFault: Episode = async ({ world, prng, progress, applications }) => {
+  const consumer = defined(applications.consumer, 'the reader runs');
+  const resume = progress.begin({
+    what: 'the reader is paused',
+    touches: ({ application }) => application === 'reader',
+    patienceMs: Infinity,
+  });
+  consumer.pause();
+  await world.sleep(1_500);
+  applications.isWriting = false;
+  const idleMs = prng.pick([8_000, 35_000]);
+  for (const topic of ['jobs', 'mails'] as const)
+    applications.send({ topic, value: 'reminder' }, idleMs - 1_000);
+  await world.sleep(idleMs);
+  consumer.resume();
+  resume();
+  await world.sleep(1_000);
+  for (const service of applications.services) service.quirk = () => service.sleep(400);
+  for (let sent = 0; sent < 25; sent++)
+    for (const topic of ['events', 'jobs', 'mails'] as const)
+      applications.send({ topic, partition: 0, key: 'anna', value: 'backlog' });
+  await world.sleep(LASTS_MS);
+  for (const service of applications.services) service.quirk = undefined;
+  applications.isWriting = true;
+};

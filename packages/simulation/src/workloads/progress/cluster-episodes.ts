@@ -1,0 +1,142 @@
+/** Faults of the cluster in the scenario `progress`. */
+import { beginOutage } from '../../faults/outages.ts';
+import { PARTITIONS } from './applications.ts';
+import { hangNext, restart } from './client-episodes.ts';
+import { LASTS_MS } from './episode.ts';
+import type { Episode, Setting } from './episode.ts';
+import type { Service } from './service.ts';
+
+/** The node that is only a controller, in the runs that have one. */
+export const CONTROLLER = 3;
+/** A broker has lost its lease, and has been replaced as a leader, this long after it was cut off. */
+const FENCED_AFTER_MS = 3_000;
+/** A client tries a silent broker for a second, so it has tried all three after this long. */
+const STEERS_MS = 2_500;
+const FLOOD_RECORDS = 40;
+
+/** Registers that a broker is gone. Others take over, but the topic `audit` cannot do without it. */
+function brokerIsGone({ progress }: Setting, what: string): () => void {
+  progress.happened({ what });
+  const end = progress.begin({
+    what: 'audit is below min.insync.replicas',
+    touches: ({ topic, output }) => topic === 'audit' || output === 'audit',
+    causes: ['unavailable', 'buffer-full'],
+  });
+  return () => {
+    end();
+    progress.happened({ what: 'the broker is back' });
+  };
+}
+
+/** Restarts a process while it reaches only the third broker, so that it watches the metadata there if it may. */
+async function steerWatch(setting: Setting, service: Service): Promise<void> {
+  const { world, cluster, leader, successor } = setting;
+  const mend = world.cut(service.host, [cluster.hostOf(leader), cluster.hostOf(successor)]);
+  const restarted = restart(setting, service);
+  await Promise.race([restarted, world.sleep(1_000 + STEERS_MS)]);
+  mend();
+  await restarted;
+}
+
+/**
+ * The third broker is cut off from its peers but not from clients, and some clients begin to watch
+ * it. Then the leaders move by plan between the other two. `holdsJob`: a worker runs a job meanwhile.
+ */
+export const staleWatches =
+  ({ holdsJob }: { readonly holdsJob: boolean }): Episode =>
+  async (setting) => {
+    const { world, prng, cluster, client, progress, applications } = setting;
+    const { leader, successor, third } = setting;
+    const ends = [
+      await beginOutage(cluster, third, 'isolate', []),
+      brokerIsGone(setting, `broker ${third} is cut off from its peers`),
+    ];
+    await world.sleep(FENCED_AFTER_MS);
+    const [holder, rival] = holdsJob ? applications.servicesOf('workers') : [];
+    const victims = holder
+      ? [holder]
+      : applications.services.filter(({ host }) => host === 'mailer' || prng.chance(0.5));
+    // Without its rival, the steered worker is sure to get the next job.
+    if (rival) await applications.kill(rival);
+    await Promise.all(victims.map((service) => steerWatch(setting, service)));
+    const hang = holder && (await hangNext(setting, [holder]));
+    if (rival) await restart(setting, rival);
+    await world.sleep(prng.between(1_000, 4_000));
+
+    const replicas = [successor, leader, third];
+    const partitions = Object.entries(PARTITIONS).flatMap(([topic, length]) =>
+      Array.from({ length }, (_, partition) => ({ topic, partition, replicas })),
+    );
+    const endMove = progress.begin({ what: 'the leaders move by plan' });
+    await client.admin.moves.start({ partitions });
+    const hasMoved = (): boolean => cluster.partitions('jobs')[0]?.leader === successor;
+    await world.until('the preferred leader is elected', hasMoved, LASTS_MS);
+    endMove();
+    await world.sleep(LASTS_MS);
+    hang?.end();
+    for (const end of ends) end();
+  };
+
+/** A broker is lost, and the writer sends more than its buffer holds to the topic that needs all replicas. */
+export const fullBuffer: Episode = async (setting) => {
+  const { world, prng, cluster, applications, bufferBytes } = setting;
+  const id = prng.pick(cluster.ids);
+  const kind = prng.pick(['kill', 'stop', 'silentPowerCut'] as const);
+  const ends = [
+    brokerIsGone(setting, `${kind} of broker ${id}`),
+    await beginOutage(cluster, id, kind),
+  ];
+  await world.sleep(prng.between(0, FENCED_AFTER_MS));
+  const value = 'x'.repeat(Math.ceil((1.1 * bufferBytes) / FLOOD_RECORDS));
+  for (let sent = 0; sent < FLOOD_RECORDS; sent++) applications.send({ topic: 'audit', value });
+  await world.sleep(LASTS_MS);
+  for (const end of ends) end();
+};
+
+/** The only controller is killed. Queues, transactions and records with an id wait for it, and all else goes on. */
+export const noController: Episode = async ({ world, cluster, progress, applications }) => {
+  const waiting = ['workers', 'mailer', 'processor', 'writer of ids'];
+  progress.happened({ what: 'the leases end' });
+  const ends = [
+    progress.begin({
+      what: 'there is no controller',
+      touches: ({ application }) => waiting.includes(application),
+      causes: ['unavailable'],
+    }),
+    await beginOutage(cluster, CONTROLLER, 'kill'),
+  ];
+  await world.sleep(FENCED_AFTER_MS);
+  applications.send({ topic: 'events', key: 'dora', value: 'once', id: 'order-1' });
+  await world.sleep(LASTS_MS);
+  for (const end of ends) end();
+};
+
+/** One broker is lost, which only `audit` may notice, or two are, which stops everything. */
+export const lostBrokers: Episode = async (setting) => {
+  const { world, prng, cluster, progress } = setting;
+  const first = prng.pick(cluster.ids);
+  const ids = prng.chance(0.5) ? [first] : cluster.ids.filter((id) => id !== first);
+  const kind = prng.pick(['kill', 'silentPowerCut', 'freeze', 'isolate'] as const);
+  const what = `${kind} of broker ${ids.join(' and ')}`;
+  const ends = [
+    ids.length === 1
+      ? brokerIsGone(setting, what)
+      : progress.begin({ what, causes: ['unavailable', 'disconnected'] }),
+  ];
+  for (const id of ids) ends.push(await beginOutage(cluster, id, kind, []));
+  await world.sleep(LASTS_MS);
+  for (const end of ends) end();
+};
+
+/** Each broker is stopped and started in turn. No client may report anything. */
+export const rollingRestart: Episode = async ({ world, prng, cluster, progress }) => {
+  const end = progress.begin({ what: 'a rolling restart' });
+  for (const id of cluster.ids) {
+    const boot = await beginOutage(cluster, id, 'stop');
+    await world.sleep(prng.between(0, 1_500));
+    boot();
+    await cluster.until(() => cluster.unhealthy());
+    await world.sleep(prng.between(0, 2_500));
+  }
+  end();
+};
