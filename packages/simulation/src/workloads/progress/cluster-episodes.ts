@@ -89,6 +89,8 @@ export const fullBuffer: Episode = async (setting) => {
   await world.sleep(prng.between(0, FENCED_AFTER_MS));
   const value = 'x'.repeat(Math.ceil((1.1 * bufferBytes) / FLOOD_RECORDS));
   for (let sent = 0; sent < FLOOD_RECORDS; sent++) applications.send({ topic: 'audit', value });
+  // Small records could slip into the room that the last large one has left.
+  applications.send({ topic: 'mails', value });
   await world.sleep(LASTS_MS);
   for (const end of ends) end();
 };
