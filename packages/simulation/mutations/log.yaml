@@ -463,7 +463,7 @@
       right: |-
         await this.#log.commit.request();
       wrong: ''
-  caughtBy: { scenario: drills, profile: last-segment, seed: 36 }
+  caughtBy: { scenario: drills, profile: last-segment, seed: 89 }
   says: P6
 
 - name: stored-batches-unchecked
