@@ -13,6 +13,7 @@ export { ErrorStacks } from './handlers/error-stacks.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
 export { withWait } from './health/activity.ts';
 export type { Wait } from './health/activity.ts';
+export { CommitWait } from './health/commit-wait.ts';
 export { partOf } from './health/health-check.ts';
 export type { Activity } from './health/health.ts';
 export { errorKind, withProblem } from './health/failures.ts';

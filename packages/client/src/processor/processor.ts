@@ -25,9 +25,7 @@ import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withTimeout } from '../handlers/timeout.ts';
-import { withWait } from '../health/activity.ts';
-import type { Wait } from '../health/activity.ts';
-import type { Activity } from '../health/health.ts';
+import { CommitWait } from '../health/commit-wait.ts';
 import { roughSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
@@ -76,6 +74,7 @@ export class Processor<Handler = never> {
   /** Makes handlers yield to the event loop, so that the open transaction does not time out. */
   readonly #turns: Turns;
   readonly #commits: BackgroundCommits;
+  readonly #commitWait: CommitWait;
   #nextTurn = deferred<void>();
   #round = new Round();
   /** How many handled records trigger a commit: `commitRecords`, or fewer after brokers have rejected an output. */
@@ -83,8 +82,6 @@ export class Processor<Handler = never> {
   #running: Promise<void> | undefined;
   #failure: RelevoError | undefined;
   #failedInARow = 0;
-  /** For health checks: since when the processor has been trying to commit, across failed transactions. */
-  #committing: Wait | undefined;
   #isOver = false;
 
   /** Created by `Relevo.processor`. */
@@ -100,6 +97,7 @@ export class Processor<Handler = never> {
     this.#deps = deps;
     this.#roundRecordsMax = settings.commitRecords;
     this.#commits = new BackgroundCommits(settings.transactionTimeoutMs, deps.ports);
+    this.#commitWait = new CommitWait(deps.ports.clock);
     this.#turns = new Turns(deps.ports.timers, () => {
       this.#nextTurn.resolve();
       this.#nextTurn = deferred();
@@ -130,7 +128,7 @@ export class Processor<Handler = never> {
         // a span created by the consumer would never record them.
         tracing: undefined,
         onOpened: (consumer, activity) =>
-          deps.onOpened(consumer, () => this.#withCommits(activity())),
+          deps.onOpened(consumer, () => this.#commitWait.addTo(activity())),
         onClosed: (consumer, error) => deps.onClosed(consumer, error ?? this.#failure),
       },
     );
@@ -303,13 +301,10 @@ export class Processor<Handler = never> {
     // With nothing to commit, skip the transaction, unless the previous one may still be open. An
     // open transaction blocks offset fetches, and beginning a new one completes it.
     if (offsets.isEmpty && !transactor.isUnsettled) {
-      this.#committing = undefined;
+      this.#commitWait.skipped();
       return;
     }
-    this.#committing ??= {
-      sinceMs: this.#deps.ports.clock.monotonicMs(),
-      why: 'the cluster has not committed its transaction',
-    };
+    this.#commitWait.began();
     const taken = offsets.entries.map(({ ownership, reached }) => ({
       ownership,
       all: this.#outboxOf(ownership).takeBelow(reached.offset),
@@ -323,7 +318,7 @@ export class Processor<Handler = never> {
       for (const { ownership, reached } of offsets.entries)
         this.#outboxOf(ownership).committed(reached.offset);
       this.#failedInARow = 0;
-      this.#committing = undefined;
+      this.#commitWait.succeeded();
       this.#roundRecordsMax = Math.min(2 * this.#roundRecordsMax, this.#settings.commitRecords);
       if (isPartial) await this.#commit(transactor, round);
     } catch (thrown) {
@@ -375,17 +370,13 @@ export class Processor<Handler = never> {
       this.#fail(error);
       return;
     }
-    this.#committing &&= { ...this.#committing, why };
+    this.#commitWait.failed(why);
     logger.warn('a transaction failed, continuing at the committed offsets', {
       group: this.group,
       code,
       why,
     });
     await sleepUnlessAborted(timers, backoffMs(DEFAULT_RETRY, this.#failedInARow++, random));
-  }
-
-  #withCommits(activity: Activity): Activity {
-    return withWait(activity, this.#committing, this.#deps.ports.clock);
   }
 
   #fail(error: RelevoError): void {

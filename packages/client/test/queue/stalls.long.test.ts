@@ -267,6 +267,33 @@ test(
 );
 
 test(
+  'a processor whose transactions keep timing out is stalled since the first of them',
+  queueScenario(
+    async (scene) => {
+      const { client, cluster, world } = scene;
+      await client.admin.createTopic({ topic: 'out', config: { 'min.insync.replicas': 3 } });
+      void client.processor({ ...SOURCE, transactionTimeoutMs: 3_000 }).run({
+        async handler(_record, { send }) {
+          await world.sleep(1_500);
+          send({ topic: 'out', value: 'v' });
+        },
+      });
+      await world.sleep(3_000);
+      await cluster.stop(2);
+      await scene.write(1);
+      await world.sleep(30_000);
+      expect(answer(client).problems).toMatchObject([{ cause: 'unavailable' }]);
+      expect(answer(client).oldestUnfinishedMs).toBeGreaterThan(25_000);
+      await cluster.start([2]);
+      await world.sleep(15_000);
+      expect(answer(client)).toMatchObject({ state: 'idle', problems: [] });
+    },
+    3,
+    SETTINGS,
+  ),
+);
+
+test(
   'no reader has a problem while brokers and members restart in turn',
   queueScenario(
     async (scene) => {

@@ -9,15 +9,15 @@ import type { Clock } from '@relevo/base/ports';
 import type { Gap, Relevo, RelevoError } from '@relevo/client';
 import {
   ErrorStacks,
+  CommitWait,
   PendingCalls,
   callError,
   deferred,
   memberFactoryOf,
   portsOf,
   untilAvailable,
-  withWait,
 } from '@relevo/client/internal';
-import type { Activity, Registry, TransactionalMember, Wait } from '@relevo/client/internal';
+import type { Activity, Registry, TransactionalMember } from '@relevo/client/internal';
 import { addressOf, memberName } from '@relevo/domain/stream-topology';
 import type { KeyLocation } from '../api.ts';
 import { Counters, addCounters } from '../metrics.ts';
@@ -55,6 +55,7 @@ export class Instance implements TaskHost, StoreHost {
   readonly #relevo: Relevo;
   readonly #deployment: Deployment;
   readonly #clock: Clock;
+  readonly #commitWait: CommitWait;
   readonly #member: TransactionalMember;
   readonly #continuity: Continuity;
   readonly #restorer: Restorer;
@@ -75,8 +76,6 @@ export class Instance implements TaskHost, StoreHost {
   #endedSettled: Promise<void> = Promise.resolve();
   #standstill: StandstillWatch | undefined;
   #supersession: SupersessionWatch | undefined;
-  /** Since when the instance has been trying to commit, across failed transactions. */
-  #commitWait: Wait | undefined;
   #takeOversRunning = 0;
   #isAwake = false;
   #hasJoined = false;
@@ -89,6 +88,7 @@ export class Instance implements TaskHost, StoreHost {
     this.#relevo = relevo;
     this.#deployment = deployment;
     this.#clock = portsOf(relevo).clock;
+    this.#commitWait = new CommitWait(this.#clock);
     this.#globalCalls = new PendingCalls(this.#clock);
     this.#continuity = new Continuity(relevo, deployment);
     this.#restorer = new Restorer(relevo, deployment, storage, this.#counters);
@@ -218,7 +218,7 @@ export class Instance implements TaskHost, StoreHost {
     let activity = this.#globalCalls.addTo({ state: 'idle', problems });
     for (const task of tasks) activity = task.addTo(activity, nowMs, this.#restorer.movedMs);
     const inProgress = tasks.flatMap((task) => task.uncommitted());
-    return withWait({ ...activity, inProgress }, this.#commitWait, this.#clock);
+    return this.#commitWait.addTo({ ...activity, inProgress });
   }
 
   // ------------------------------------------------------------------------------ for tasks and queries
@@ -326,8 +326,7 @@ export class Instance implements TaskHost, StoreHost {
     });
     this.wake();
     if (taken.length > 0 || this.#member.isUnsettled) {
-      const why = 'the cluster has not committed its transaction';
-      this.#commitWait ??= { sinceMs: this.#clock.monotonicMs(), why };
+      this.#commitWait.began();
       const lastOffsets = await this.#member.commit(
         taken.flatMap(({ checkpoint }) => checkpoint.lists),
         taken.flatMap(({ progress }) => progress),
@@ -335,10 +334,11 @@ export class Instance implements TaskHost, StoreHost {
       this.wake();
       if (lastOffsets === undefined) {
         this.#counters.commitsFailed++;
+        this.#commitWait.failed();
         this.#end(taken.map(({ assigned }) => assigned));
         await sleep(FAILED_COMMIT_PAUSE_MS);
       } else {
-        this.#commitWait = undefined;
+        this.#commitWait.succeeded();
         const rest = [...lastOffsets];
         await Promise.all(
           taken.map(({ checkpoint }) => checkpoint.apply(rest.splice(0, checkpoint.lists.length))),
@@ -348,7 +348,7 @@ export class Instance implements TaskHost, StoreHost {
         this.#counters.commits++;
       }
     } else if ([...this.#assigned].every(({ task }) => task !== undefined))
-      this.#commitWait = undefined;
+      this.#commitWait.skipped();
     this.#end(finished);
   }
 
