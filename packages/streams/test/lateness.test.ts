@@ -28,6 +28,13 @@ test('the comparison with a backlog leads to the plain rule, which passes it', a
   expect(values(plain, 'late')).toEqual([-280]);
 });
 
+test("a partition's first record moves its time if the next 16 agree, as it would live", async () => {
+  const driver = counting({ idle: false });
+  const agreeing = Array.from({ length: 17 }, (_, index) => index - 200);
+  await driver.send('in', at(...agreeing, -280));
+  expect(values(driver, 'late')).toEqual([-280]);
+});
+
 test.each([
   [3_600, [-1]],
   [3_601, []],

@@ -125,10 +125,16 @@ export class TopicInput implements Input {
         this.quiet = undefined;
         if (clock.lastReadMs <= quiet.sinceMs) clock.idle(quiet.sinceMs, quiet.peersDelayMs);
       }
-    } else if (this.#credibleMs === next.timestamp || this.#credibleMs > wallMs)
+    } else if (this.#credibleMs > wallMs || this.#needsPrevious(next))
       clock.see(this.#credibleMs, wallMs);
     else clock.raise(Math.min(this.#credibleMs, this.orderMs));
     this.#node.emitWatermark(clock.timeMs);
+  }
+
+  /** Whether the previous record must confirm this one's time. A partition's first has none, so a full look-ahead does. */
+  #needsPrevious({ timestamp }: Event): boolean {
+    const isConfirmedStart = this.clock.timeMs === NO_TIME && this.#entries.size > AHEAD_RUN_MAX;
+    return this.#credibleMs === timestamp && !isConfirmedStart;
   }
 
   take({ key, value, timestamp, headers, origin, read }: Event): void {
