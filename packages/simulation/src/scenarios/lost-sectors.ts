@@ -6,8 +6,7 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import { journalNumber } from '@relevo/log/journal/journal-reader';
-import { batchesOf } from '@relevo/record/validate';
-import { directoryOf } from '../checkers/replica-checker.ts';
+import { batchesIn, directoryOf } from '../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
@@ -94,7 +93,7 @@ function loseEnds(cluster: CheckedCluster, victim: number, prng: Prng): void {
   };
   /** Cuts a file at a batch boundary, so that what is left looks complete. */
   const loseBatches = (path: string): void => {
-    const starts = [...batchesOf(disk.contents(path))].map(({ at }) => at);
+    const starts = batchesIn(disk.contents(path), path).map(({ position }) => position);
     if (starts.length === 0) return;
     const size = prng.pick(starts);
     disk.shorten(path, size);
