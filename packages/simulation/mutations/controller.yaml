@@ -321,7 +321,7 @@
         if (unheard.size === 0) this.#stockTaken(stock);
       wrong: |-
         this.#stockTaken(stock);
-  caughtBy: { scenario: damaged-restart, seed: 3 }
+  caughtBy: { scenario: damaged-restart, seed: 23 }
   says: leader -1
 
 - name: first-elections-forgotten

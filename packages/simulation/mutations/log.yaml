@@ -184,7 +184,7 @@
         throw error;
       wrong: |-
         if (!(error instanceof DiskError)) throw error;
-  caughtBy: { scenario: swarm, seed: 52 }
+  caughtBy: { scenario: drills, profile: failed-journal-sync, seed: 1 }
   says: P3|P6
 
 - name: damage-is-torn-tail

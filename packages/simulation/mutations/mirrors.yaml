@@ -28,7 +28,7 @@
         publish: 'frozen', progress: 'frozen'
       wrong: |-
         publish: 'frozen'
-  caughtBy: { scenario: swarm, profile: sites, seed: 16 }
+  caughtBy: { scenario: drills, profile: frozen-commit, seed: 1 }
   says: 'repeated:'
 
 - name: torn-transaction-unsaved

@@ -6,7 +6,7 @@
         if (mustStore) {
       wrong: |-
         if (false) {
-  caughtBy: { scenario: swarm, profile: mqtt, seed: 107 }
+  caughtBy: { scenario: drills, profile: unstored-delivery, seed: 1 }
   says: 'D2: \S+ gets'
 
 - name: mqtt-packet-ids-forgotten
@@ -28,7 +28,7 @@
         batch.producer,
       wrong: |-
         producer,
-  caughtBy: { scenario: swarm, profile: mqtt, seed: 1 }
+  caughtBy: { scenario: drills, profile: repeated-outbox, seed: 1 }
   says: 'D2: .* in the log|D6: .* has 2'
 
 - name: mqtt-queued-is-sent

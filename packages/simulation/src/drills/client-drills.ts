@@ -29,6 +29,7 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
     settings: { 'offsets.topic.num.partitions': '1', 'transaction.state.log.num.partitions': '1' },
     run: commitAfterMarkers,
   },
+  'frozen-commit': { settings: { 'offsets.topic.num.partitions': '1' }, run: frozenCommit },
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
   'cached-reads': {
     hasOneVoter: true,
@@ -152,6 +153,22 @@ async function staleFetch(drill: Drill): Promise<void> {
     const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? errorCode);
     check(code === 'FENCED_LEADER_EPOCH', `stale-epoch: the ${name} fetch got ${code}`);
   }
+}
+
+/** A topic is frozen so that its readers can switch to a copy. A later commit would be missing there. */
+async function frozenCommit(drill: Drill): Promise<void> {
+  const { world, client } = drill;
+  await drill.createTopic([0, 1, 2]);
+  const source = { group: 'billing', topics: [TOPIC], from: 'earliest' } as const;
+  const consumer = client.consumer({ ...source, autoCommit: false });
+  const records = consumer[Symbol.asyncIterator]();
+  await drill.within('a record is read', records.next());
+  await client.admin.alterTopicConfig({ topic: TOPIC, set: { 'topic.frozen': 'true' } });
+  await world.sleep(500);
+  consumer.commit([{ topic: TOPIC, partition: 0, offset: 1 }]).catch(() => undefined);
+  await world.sleep(2_000);
+  const { partitions } = await client.admin.describeGroup(source.group);
+  check(partitions[0]?.offset !== 1, 'repeated: a frozen topic has taken a commit');
 }
 
 /** A replaced leader reaches the controller, but gets no new metadata. It must still refuse fetches. */

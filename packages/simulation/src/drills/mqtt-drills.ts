@@ -16,10 +16,17 @@ const settings = { ...MQTT_SETTINGS, 'mqtt.topics': `state=${TOPIC}` };
 export const MQTT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'lagging-retained': { settings, run: laggingRetained },
   'unanswered-connect': { settings, run: unansweredConnect },
+  'unstored-delivery': { settings, run: unstoredDelivery },
+  'repeated-outbox': { settings, run: repeatedOutbox },
 };
 
 /** Connects a device with a will message, which makes the broker create MQTT's internal topics. */
-async function connect(drill: Drill, name: string, broker: number): Promise<MqttDevice> {
+async function connect(
+  drill: Drill,
+  name: string,
+  broker: number,
+  isPersistent = false,
+): Promise<MqttDevice> {
   const { world, prng } = drill;
   const actor = {
     stage: mqttStage(world, [broker]),
@@ -27,7 +34,7 @@ async function connect(drill: Drill, name: string, broker: number): Promise<Mqtt
     prng,
     ports: await world.boot(`${name}-${broker}`),
   };
-  const device = new MqttDevice(actor, false);
+  const device = new MqttDevice(actor, isPersistent);
   await drill.within(`${name} is connected`, device.connect({ hasWill: true }));
   return device;
 }
@@ -89,4 +96,50 @@ async function unansweredConnect(drill: Drill): Promise<void> {
   );
   const { length } = records.filter(({ value }) => value === will.payload);
   check(length === 1, `D6: one will is due, and the log has ${length} of it`);
+}
+
+/** Creates the topic on a broker that does not coordinate the session of `lamp`, and connects that device there. */
+async function connectApart(
+  drill: Drill,
+): Promise<{ lamp: MqttDevice; coordinator: number; leader: number }> {
+  const { cluster } = drill;
+  await connect(drill, 'first', 0);
+  const shard = `${SESSIONS}-${groupPartition('lamp', cluster.partitions(SESSIONS).length)}`;
+  const { broker: coordinator } = defined(cluster.leaderOf(shard), 'the coordinator');
+  const leader = (coordinator + 1) % 3;
+  await drill.createTopic([leader]);
+  return { lamp: await connect(drill, 'lamp', leader, true), coordinator, leader };
+}
+
+/** A device's broker cannot store the packet id of a message with QoS 2. It must not send that message meanwhile. */
+async function unstoredDelivery(drill: Drill): Promise<void> {
+  const { lamp, coordinator, leader } = await connectApart(drill);
+  const sender = await connect(drill, 'sender', leader);
+  lamp.subscribe('state', 2);
+  await drill.until('the lamp has subscribed', () => lamp.unanswered === 0);
+  const { received } = defined(lamp.actor.stage.history.sessions[0], 'the session');
+  const repair = drill.cut(coordinator, leader);
+  sender.publish({ name: 'state', payload: 'on', qos: 1, retain: false });
+  await drill.world.sleep(400);
+  check(received.length === 0, 'D2: lamp gets a message whose packet id is not stored');
+  repair();
+  await drill.until('the message arrives', () => received.length > 0);
+}
+
+/** A coordinator dies after it has written a message with QoS 2, but before it has noted that. Its successor writes it again. */
+async function repeatedOutbox(drill: Drill): Promise<void> {
+  const { lamp, coordinator, leader } = await connectApart(drill);
+  const copies = (): number =>
+    storedLog(drill.cluster.replica(leader), `${TOPIC}-0`)
+      .flatMap((batch) => batch.records)
+      .filter(({ key }) => key === 'state').length;
+  lamp.publish({ name: 'state', payload: 'on', qos: 2, retain: false });
+  const before = drill.cluster.leaderOf(`${TOPIC}-0`)?.logEndOffset;
+  await drill.until(
+    'it is written',
+    () => drill.cluster.leaderOf(`${TOPIC}-0`)?.logEndOffset !== before,
+  );
+  await drill.kill(coordinator);
+  await drill.world.sleep(8_000);
+  check(copies() === 1, `D2: a message with QoS 2 is ${copies()} times in the log`);
 }

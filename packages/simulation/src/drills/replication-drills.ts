@@ -5,6 +5,7 @@ import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const HAND_BACK_MS = 1_000;
+const YOUNG_BYTES = 2 ** 16;
 const RESERVE_BYTES = 2 ** 20;
 
 export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
@@ -37,6 +38,11 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
   // No cluster secret here: authenticating needs replies, and this leader can send but not receive.
   'deaf-leader': { hasOneVoter: true, secrets: [], run: deafLeader },
   'hung-disk': { hasOneVoter: true, run: hungDisk },
+  'failed-journal-sync': {
+    hasOneVoter: true,
+    settings: { 'log.young.bytes.max': String(YOUNG_BYTES) },
+    run: failedJournalSync,
+  },
   'last-segment': {
     hasOneVoter: true,
     settings: { 'log.retention.check.interval.ms': '100' },
@@ -260,6 +266,20 @@ async function hungDisk(drill: Drill): Promise<void> {
   );
   await drill.send();
   drill.cluster.process(1).disk.unhang();
+  await drill.untilWhole();
+}
+
+/** A sync of the journal fails. Its records must be made durable in their segment before they are acknowledged. */
+async function failedJournalSync(drill: Drill): Promise<void> {
+  await drill.createTopic([1]);
+  // A log gets segments of its own when it outgrows the limit for young ones.
+  const value = 'x'.repeat(YOUNG_BYTES);
+  await drill.client.producer({ compression: 'none' }).send({ topic: TOPIC, value });
+  await drill.send(3);
+  drill.world.note('fault', 'broker-1', 'the next sync of the journal fails');
+  drill.cluster.process(1).disk.fail({ operation: 'datasync', path: /journal/ });
+  await drill.send();
+  check(drill.hasAll(1), 'P6: a record was acknowledged after its sync had failed');
   await drill.untilWhole();
 }
 
