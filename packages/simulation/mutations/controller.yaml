@@ -350,7 +350,7 @@
       wrong: |-
         connection.unconfirmed++;
         return counted();
-  caughtBy: { scenario: stale-reads, seed: 5 }
+  caughtBy: { scenario: stale-reads, seed: 1 }
   says: P7
 
 - name: starting-broker-denies-topics

@@ -101,7 +101,7 @@
         if (pending.length === 0) return found;
       wrong: |-
         return found;
-  caughtBy: { scenario: transactions, seed: 11 }
+  caughtBy: { scenario: transactions, seed: 10 }
   says: processed-twice
 
 - name: replaced-coordinator-answers

@@ -87,5 +87,5 @@
         if (start >= end) return 0;
       wrong: |-
         return 0;
-  caughtBy: { scenario: swarm, profile: sites, seed: 740 }
+  caughtBy: { scenario: swarm, profile: sites, seed: 2 }
   says: 'unsaved:'

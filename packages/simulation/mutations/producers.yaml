@@ -22,7 +22,7 @@
         if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
       wrong: |-
         if (false) {
-  caughtBy: { scenario: transactions, seed: 3 }
+  caughtBy: { scenario: transactions, seed: 1 }
   says: not ended by its own decision
 
 - name: verified-only-before-append
@@ -34,7 +34,7 @@
         if (!isGuard(latest) || (latest === guard && failure === undefined)) return latest;
       wrong: |-
         if (!isGuard(latest) || failure === undefined) return latest;
-  caughtBy: { scenario: transactions, seed: 6 }
+  caughtBy: { scenario: transactions, seed: 24 }
   says: hanging-transaction|are in one transaction
 
 - name: expiry-ignores-markers
@@ -183,7 +183,7 @@
         }
         if (known.state === 'Ongoing') return answered(known);
         if (isPrepared(known)) return { next: known, answer: 'wait' };
-  caughtBy: { scenario: transactions, seed: 11 }
+  caughtBy: { scenario: transactions, seed: 14 }
   says: zombie-commit
 
 - name: unreplicated-marker-counts

@@ -57,7 +57,7 @@
       right: |-
         if (this.#leases.has(key)) return false;
       wrong: ''
-  caughtBy: { scenario: swarm, profile: services, seed: 1 }
+  caughtBy: { scenario: swarm, profile: services, seed: 2 }
   says: H3
 
 - name: http-stale-take-commits
@@ -68,7 +68,7 @@
         if (free.length < spans.length || isStale) return false;
       wrong: |-
         if (free.length < spans.length) return false;
-  caughtBy: { scenario: swarm, profile: services, seed: 1 }
+  caughtBy: { scenario: swarm, profile: services, seed: 2 }
   says: H2
 
 - name: send-numbers-ignored

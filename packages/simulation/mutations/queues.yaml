@@ -157,7 +157,7 @@
         hasJobs && !this.jobs.claimants.areAwaited &&
       wrong: |-
         hasJobs &&
-  caughtBy: { scenario: long-jobs, seed: 23 }
+  caughtBy: { scenario: long-jobs, seed: 9 }
   says: S7
 
 - name: stale-claim-granted
@@ -168,7 +168,7 @@
         return 'the worker has reported too late, or the queue was reset';
       wrong: |-
         return undefined;
-  caughtBy: { scenario: long-jobs, seed: 2 }
+  caughtBy: { scenario: long-jobs, seed: 6 }
   says: S7 stale-claim|S2 two-holders
 
 - name: slow-failover-aborts-jobs

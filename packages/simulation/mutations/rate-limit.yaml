@@ -17,7 +17,7 @@
         share.deliver(grant, isLate ? 0 : endOffset);
       wrong: |-
         share.deliver(grant, endOffset);
-  caughtBy: { scenario: rate-limit, seed: 26 }
+  caughtBy: { scenario: rate-limit, seed: 3 }
   says: S5
 
 - name: rate-whole-batches
@@ -50,5 +50,5 @@
         Math.max(assumedMs, nowMs + waitMs)
       wrong: |-
         assumedMs
-  caughtBy: { scenario: rate-limit, seed: 9 }
+  caughtBy: { scenario: rate-limit, seed: 16 }
   says: S5

@@ -57,7 +57,7 @@
       right: |-
         if (!this.hasEnoughInSync) return false;
       wrong: ''
-  caughtBy: { scenario: damaged-restart, seed: 94 }
+  caughtBy: { scenario: damaged-restart, seed: 6 }
   says: P6|P3
 
 - name: quiet-log-leads

@@ -39,7 +39,7 @@
         if (offset >= end) return false;
       wrong: |-
         return false;
-  caughtBy: { scenario: schedules, seed: 21 }
+  caughtBy: { scenario: schedules, seed: 12 }
   says: I2
 
 - name: tick-planned-anew
