@@ -368,10 +368,9 @@ test('a job that is killed halfway has not run', async () => {
 
 test('no second signal cuts the clean-up of a stopped job short', async () => {
   const cleanUp = 'trap - TERM; touch ../cleaning; sleep 0.5; touch ../clean';
-  // The shell must outlive its child, which may get the signal first.
-  const table = [
-    job('a', `sleep 100 & trap '${cleanUp}' TERM; echo $! >../pid; wait; sleep 0.2; true`),
-  ];
+  // It polls, because bash can miss a signal that comes just before `wait`.
+  const untilSignal = 'for _ in $(seq 2000); do test -e ../cleaning && break; sleep 0.05; done';
+  const table = [job('a', `sleep 100 & trap '${cleanUp}' TERM; echo $! >../pid; ${untilSignal}`)];
   const interrupt = new AbortController();
   const running = run('a', table, { signal: interrupt.signal });
   await untilSleeper();
