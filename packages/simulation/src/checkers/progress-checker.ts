@@ -4,7 +4,7 @@
  * `health()` says. Then:
  *
  * - A lane that no trouble touches moves within `MOVES_WITHIN_MS`.
- * - A touched lane moves within the trouble's patience, or one of its clients gives a true reason.
+ * - A touched lane moves within the trouble's `reportedWithinMs`, or one of its clients gives a true reason.
  * - A reason is true if a trouble accounts for it. Any other is a false alarm.
  * - The age of a reader's oldest unfinished work is true too.
  * - A trouble counts until `RECOVERY_MS` after its end.
@@ -13,7 +13,7 @@ import type { Health, HealthProblem } from '@relevo/client';
 
 const MOVES_WITHIN_MS = 3_000;
 /** `health()` reports a problem after 5 s, and a client takes some seconds to notice a silent broker. */
-const PATIENCE_MS = 10_000;
+const REPORTED_WITHIN_MS = 10_000;
 export const RECOVERY_MS = 10_000;
 /** The SDK samples the age of its work every 2 s, and a probe's answer is up to a second old. */
 const AGE_ERROR_MS = 3_000;
@@ -45,8 +45,8 @@ export interface Trouble {
   readonly host?: string;
   /** Whether this record is one that holds things up. A reason that names another is untrue. Default: any of the lane. */
   readonly isCulprit?: (partition: number | undefined, offset: number | undefined) => boolean;
-  /** How long a lane may stand still without a reason. Default: `PATIENCE_MS`. */
-  readonly patienceMs?: number;
+  /** How long a lane may stand still without a reason. Default: `REPORTED_WITHIN_MS`. */
+  readonly reportedWithinMs?: number;
   /** Whether `host` itself must give a reason within that time, even if others do its work. */
   readonly mustBeTold?: boolean;
   /** Whether `host` has one unfinished record all the time, so that `oldestUnfinishedMs` must show that by then. */
@@ -177,11 +177,17 @@ export class ProgressChecker {
 
   /** Checks that a process says what it must of a lasting trouble. */
   *#checkTold(trouble: Registered): Generator<string> {
-    const { what, host = '', mustBeTold, holdsRecord, patienceMs = PATIENCE_MS } = trouble;
+    const {
+      what,
+      host = '',
+      mustBeTold,
+      holdsRecord,
+      reportedWithinMs = REPORTED_WITHIN_MS,
+    } = trouble;
     const answer = this.#answers.get(host);
     if (answer === undefined) return;
     const forMs = Math.round(this.#nowMs() - trouble.beganMs);
-    if (forMs <= patienceMs) return;
+    if (forMs <= reportedWithinMs) return;
     if (mustBeTold === true && answer.reasons.length === 0)
       yield `C4 untold: ${host} reports nothing after ${forMs} ms of: ${what}`;
     if (holdsRecord === true && answer.ageMs < forMs - AGE_ERROR_MS)
@@ -196,9 +202,9 @@ export class ProgressChecker {
     );
     if (isExplained) lane.wellMs = this.#nowMs();
     const touching = troubles.filter((trouble) => isTouching(trouble, place));
-    const patience = touching.map(({ patienceMs = PATIENCE_MS }) => patienceMs);
+    const limitsMs = touching.map(({ reportedWithinMs = REPORTED_WITHIN_MS }) => reportedWithinMs);
     const stillMs = Math.round(this.#nowMs() - lane.wellMs);
-    if (stillMs <= Math.max(MOVES_WITHIN_MS, ...patience)) return;
+    if (stillMs <= Math.max(MOVES_WITHIN_MS, ...limitsMs)) return;
     const kind = touching.some(({ causes = [] }) => causes.length > 0) ? 'silent' : 'stuck';
     const where = `${place.topic}-${place.partition}`;
     yield `C4 ${kind}: "${place.application}" has stood at ${oldest} of ${where} for ${stillMs} ms without a true reason, ${during(troubles)}`;

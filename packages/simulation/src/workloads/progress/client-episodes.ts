@@ -8,7 +8,7 @@ import type { Episode, Setting } from './episode.ts';
 import type { Handled, Service } from './service.ts';
 
 /** `health()` reports a handler after 30 s, and looks at the handlers every 2 s. */
-const HANGING_PATIENCE_MS = 36_000;
+const HANG_REPORTED_WITHIN_MS = 36_000;
 const STEPS_MS = [300, 600, 700, 800, 800];
 
 interface Hang {
@@ -36,7 +36,7 @@ export async function hangNext(
       touches: (lane) => lanesOf(service)(lane) && (isLoop || lane.partition === record.partition),
       causes: isLoop ? ['hanging', 'unread'] : ['hanging', 'holding'],
       isCulprit: (partition, offset) => partition === record.partition && offset === record.offset,
-      patienceMs: HANGING_PATIENCE_MS,
+      reportedWithinMs: HANG_REPORTED_WITHIN_MS,
       holdsRecord: true,
     });
     const end = (): void => released.resolve();
@@ -55,7 +55,7 @@ export const hangingHandlers: Episode = async (setting) => {
   const hangs = await Promise.all(
     names.map((name) => hangNext(setting, applications.servicesOf(name))),
   );
-  await world.sleep(HANGING_PATIENCE_MS + 1_000);
+  await world.sleep(HANG_REPORTED_WITHIN_MS + 1_000);
   for (const { end } of hangs) end();
 };
 
@@ -162,7 +162,7 @@ export const noFault: Episode = async ({ world, prng, progress, applications }) 
   const resume = progress.begin({
     what: 'the reader is paused',
     touches: ({ application }) => application === 'reader',
-    patienceMs: Infinity,
+    reportedWithinMs: Infinity,
   });
   consumer.pause();
   await world.sleep(1_500);
