@@ -152,13 +152,13 @@ export class GroupMonitor {
     const queues: Reporting[] = [];
     let partitions = 0;
     for (const { group, type, memberCount } of await groups.listHere()) {
+      // Both calls below fail if the group was deleted since the listing, or has moved to another broker.
       if (type === 'share' && memberCount > 0) {
         const queue = await groups.callHere('describeShareGroup', { group }).catch(() => undefined);
         if (queue !== undefined) queues.push({ group, members: queue.members });
         await nextTurn(timers);
       }
       if (type === 'share') continue;
-      // Since the listing, the group may have been deleted, or have moved to another broker.
       const found = await groups.callHere('describeGroup', { group }).catch(() => undefined);
       await nextTurn(timers);
       if (this.#isClosed) return;
