@@ -34,7 +34,7 @@ export interface ListedGroup {
 
 export interface ListedGroups {
   readonly groups: readonly ListedGroup[];
-  /** Brokers that did not answer, so the groups that they coordinate are missing. */
+  /** Brokers that did not answer, so the groups that they coordinate are missing. -1: some groups have no coordinator. */
   readonly missingBrokers: readonly number[];
 }
 

@@ -53,8 +53,10 @@ export class TopicConsumers {
       const mayRead = committed.has(group) || topics.length === 0 || topics.includes(topic);
       return mayRead && access.allows(caller, 'describeGroup', 'group', group);
     });
-    const notes = missingBrokers.map(
-      (id) => `Broker ${id} did not answer, so its groups are missing.`,
+    const notes = missingBrokers.map((id) =>
+      id < 0
+        ? 'Some groups have no coordinator, so they are missing.'
+        : `Broker ${id} did not answer, so its groups are missing.`,
     );
     const consumers: TopicConsumer[] = [];
     while (candidates.length > 0) {

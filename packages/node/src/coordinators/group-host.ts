@@ -13,7 +13,7 @@ export type CallOfGroup = Exclude<
 
 export interface ListedGroups {
   readonly groups: readonly (GroupSummary & { readonly coordinator: BrokerId })[];
-  /** Brokers that coordinate groups and did not answer. */
+  /** Brokers that coordinate groups and did not answer. NO_BROKER: some groups have no coordinator. */
   readonly missingBrokers: readonly BrokerId[];
 }
 

@@ -241,7 +241,10 @@ export class Groups implements GroupHost {
     const brokers = new Set(this.#coordinators.topic?.partitions.map(({ leader }) => leader));
     const missingBrokers: BrokerId[] = [];
     const lists = [...brokers].map(async (coordinator) => {
-      if (coordinator === NO_BROKER) return [];
+      if (coordinator === NO_BROKER) {
+        missingBrokers.push(coordinator);
+        return [];
+      }
       try {
         const found = await this.#listAt(coordinator, undefined, LIST_DEADLINE_MS);
         return found.map((summary) => ({ ...summary, coordinator }));

@@ -1,7 +1,5 @@
 /** Wires up mirrors (replication from other clusters) by adapting this broker's services to `@relevo/mirrors`. */
 import { ApiError } from '@relevo/base/errors';
-import { NO_BROKER } from '@relevo/base/ids';
-import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { NO_MEMBER } from '@relevo/groups/group-service';
 import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
 import type { LogOffsets } from '@relevo/groups/log-offsets';
@@ -100,14 +98,12 @@ export function createMirrorServices(deps: Deps): MirrorServices {
 }
 
 async function namesInUse(
-  { image, groups, transactions }: Deps,
+  { groups, transactions }: Deps,
   type: 'group' | 'transactionalId',
 ): Promise<string[]> {
   if (type === 'group') {
-    const shards = image().topicsByName.get(GROUPS_TOPIC)?.partitions ?? [];
     const listed = await groups.list();
-    if (listed.missingBrokers.length === 0 && shards.every(({ leader }) => leader !== NO_BROKER))
-      return listed.groups.map(({ group }) => group);
+    if (listed.missingBrokers.length === 0) return listed.groups.map(({ group }) => group);
   } else {
     const listed = await listTransactions(transactions, {});
     if (listed.missingBrokers.length === 0)

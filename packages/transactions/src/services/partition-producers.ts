@@ -107,8 +107,18 @@ export class PartitionProducers {
     const lists = await Promise.all(
       [...leaders].map((leader) => this.#findHanging(leader, filter)),
     );
-    return merged(lists).filter(({ topic }) =>
-      access.allows(caller, 'describeProducers', 'topic', topic),
+    const isVisible = (topic: string): boolean =>
+      access.allows(caller, 'describeProducers', 'topic', topic);
+    const hanging = merged(lists).filter(({ topic }) => isVisible(topic));
+    const unchecked = topics.find(
+      ({ name, partitions }) =>
+        partitions.some(({ leader }) => leader === NO_BROKER) && isVisible(name),
+    );
+    // An empty list would say that nothing hangs, which only the leaders can know.
+    if (hanging.length > 0 || unchecked === undefined) return hanging;
+    throw new ApiError(
+      'LEADER_NOT_AVAILABLE',
+      `a partition of topic "${unchecked.name}" has no leader, so it cannot be checked; no transaction hangs in those that have one`,
     );
   }
 
