@@ -1,11 +1,13 @@
 /** Positions and times in options: --from, --until, --to, --deliver-at. */
+import { ApiError } from '@relevo/base/errors';
 import { parseDuration } from '@relevo/base/quantities';
-import type { StartPosition } from '@relevo/client';
+import type { ResetPosition, StartPosition } from '@relevo/client';
+import { mistakenTimeMs } from '@relevo/domain/mistaken-time';
 import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
 import type { Output } from './output.ts';
-import { noteMoment } from './time.ts';
+import { isoTime, noteMoment } from './time.ts';
 
 /** Parses the value of `option`: `earliest`, `latest`, an offset, a time or an age. */
 export function parsePosition(text: string, nowMs: number, option = '--from'): StartPosition {
@@ -21,6 +23,37 @@ export function parsePosition(text: string, nowMs: number, option = '--from'): S
     `${option} ${text}: use earliest, latest, an offset (42), a time (2026-11-21T08:00:00Z or ` +
       '@1795248000000) or an age (15m)',
   );
+}
+
+/**
+ * Refuses an offset that was probably meant as a time. `logEnds` is called only for a number that looks like one.
+ * `advice` gets the right spelling of that time.
+ */
+export async function refuseMistakenTime(
+  offset: number,
+  logEnds: () => Promise<readonly number[]> | readonly number[],
+  advice: (time: string) => string,
+): Promise<void> {
+  const nowMs = Date.now();
+  if (mistakenTimeMs(offset, 0, nowMs) === undefined) return;
+  const logEnd = (await logEnds()).reduce((highest, end) => Math.max(highest, end), 0);
+  const timeMs = mistakenTimeMs(offset, logEnd, nowMs);
+  if (timeMs === undefined) return;
+  throw new ApiError(
+    'OFFSET_OUT_OF_RANGE',
+    `offset ${offset} is past the end of the log, and looks like the time ${isoTime(timeMs)}; ${advice(`@${offset}`)}`,
+  );
+}
+
+/** Like `refuseMistakenTime`, for an option that also takes times. */
+export async function checkPosition(
+  option: string,
+  position: ResetPosition,
+  logEnds: () => Promise<readonly number[]>,
+): Promise<void> {
+  if (typeof position !== 'object' || !('offset' in position)) return;
+  const advice = (time: string): string => `for that time, write ${option} ${time}`;
+  await refuseMistakenTime(position.offset, logEnds, advice);
 }
 
 /** Parses a date or an age such as `15m` to a Unix timestamp in ms, and prints the resulting time on stderr. */

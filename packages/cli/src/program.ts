@@ -6,6 +6,7 @@ import { AmbiguityError } from '@relevo/base/quantities';
 import { VERSION } from '@relevo/base/version';
 import { Command, CommanderError } from 'commander';
 import { printError, type Host } from './context.ts';
+import { refuseEmptyValues } from './empty-values.ts';
 import { CommandError, EXIT } from './exit-codes.ts';
 import { withForeignHint } from './foreign-options.ts';
 import { Output } from './output.ts';
@@ -144,14 +145,14 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
 
 /** Runs one command line and sets `host.exitCode`. User errors are printed, not thrown. */
 export async function runProgram(argv: readonly string[], host: Host): Promise<void> {
-  const out = new Output(host, false);
+  const out = new Output(host, asksForJson(argv));
   if (argv[0] === COMPLETE) {
     const { printSuggestions } = await import('./commands/completion.ts');
     await printSuggestions(host, argv.slice(1), (name) => programWith(host, [name]));
     await out.settled().catch(() => undefined);
     return;
   }
-  const program = await programWith(host, [named(argv)]);
+  const program = await programWith(host, [named(argv)], out.json);
   try {
     await program.parseAsync(argv, { from: 'user' });
   } catch (thrown) {
@@ -177,7 +178,11 @@ export async function runProgram(argv: readonly string[], host: Host): Promise<v
 const COMPLETE = '__complete';
 
 /** Builds the CLI's command tree. Only the commands in `names` are loaded; the others are stubs for --help. */
-async function programWith(host: Host, names: readonly (string | undefined)[]): Promise<Command> {
+async function programWith(
+  host: Host,
+  names: readonly (string | undefined)[],
+  json = false,
+): Promise<Command> {
   const program = new Command('relevo')
     .description('A replicated event log.')
     .version(VERSION, '-V, --version', 'print the version, and on stderr the commit')
@@ -186,7 +191,7 @@ async function programWith(host: Host, names: readonly (string | undefined)[]): 
     if (names.includes(name)) program.addCommand((await load())(host).summary(summary));
     else program.addCommand(new Command(name).description(summary).allowUnknownOption());
   }
-  settle(program, host);
+  settle(program, host, json);
   return program;
 }
 
@@ -203,19 +208,23 @@ function named(argv: readonly string[]): string | undefined {
   return words[0] === 'help' ? words[1] : words[0];
 }
 
+/** Whether --json is among the options. The parser cannot say so, because it stops at the first error. */
+const asksForJson = (argv: readonly string[]): boolean =>
+  argv.find((word) => word === '--json' || word === '--') === '--json';
+
 /** Makes `command` and its subcommands print to the host, and throw instead of exiting the process. */
-function settle(command: Command, host: Host): void {
+function settle(command: Command, host: Host, json: boolean): void {
   const noteStyle = styleOf(host.stderr, host.env);
   command.exitOverride();
+  refuseEmptyValues(command);
   command.configureOutput({
     writeOut: (text) => host.stdout.write(text),
     writeErr: (text) => host.stderr.write(text),
-    outputError: (text, write) =>
-      write(
-        rendered(
-          withForeignHint(command, text).replace(/^error: /, `${noteStyle.red('relevo:')} `),
-        ),
-      ),
+    outputError: (text, write) => {
+      const hinted = withForeignHint(command, text);
+      if (json) throw new CommandError(hinted.replace(/^error: /, '').trimEnd(), EXIT.usage);
+      write(rendered(hinted.replace(/^error: /, `${noteStyle.red('relevo:')} `)));
+    },
     getOutHasColors: () => hasColours(host.stdout, host.env),
     getErrHasColors: () => hasColours(host.stderr, host.env),
   });
@@ -223,5 +232,5 @@ function settle(command: Command, host: Host): void {
   const { bold } = ALWAYS;
   command.configureHelp({ styleTitle: bold, styleCommandText: bold, styleOptionTerm: bold });
   command.showHelpAfterError(`(use --help for usage)`);
-  for (const below of command.commands) settle(below, host);
+  for (const below of command.commands) settle(below, host, json);
 }

@@ -26,6 +26,9 @@ const KEPT: ReadonlyMap<string, string> = new Map([
   ['offsets.retention.minutes', 'the offsets of idle groups'],
 ]);
 
+const CLEANUP_POLICY = 'cleanup.policy';
+const DELETED_PARTITIONS = 'deleted.topic.partitions.max';
+
 /** For each switch, what it means to turn it off. */
 const SWITCHED_OFF: ReadonlyMap<string, string> = new Map([
   ['group.protects.retention', 'lets records expire that a group has not read'],
@@ -48,15 +51,30 @@ export function shorteningText({ name, before, after }: SettingChange): string |
   return meaning === undefined ? undefined : `${name} ${meaning}`;
 }
 
+/** Says in words what a duration or size keeps, such as "retention.ms keeps records for 7 ms". Undefined for other settings. */
+export function retentionText(name: string, value: string): string | undefined {
+  const limit = retentionLimit(name, value);
+  return limit === undefined
+    ? undefined
+    : `${name} keeps ${KEPT.get(name)} ${limitText(name, limit)}`;
+}
+
+/** Whether a change of this setting can make the cluster keep less. */
+export const concernsRetention = (name: string): boolean =>
+  KEPT.has(name) ||
+  SWITCHED_OFF.has(name) ||
+  name === CLEANUP_POLICY ||
+  name === DELETED_PARTITIONS;
+
 function lossOf(name: string, before: string, after: string): string | undefined {
-  if (name === 'cleanup.policy') {
+  if (name === CLEANUP_POLICY) {
     const isAdded = (policy: string): boolean => after.includes(policy) && !before.includes(policy);
     if (isAdded('delete')) return 'lets old records expire, even the latest of a key';
     return isAdded('compact') ? 'keeps only the latest record of each key' : undefined;
   }
   if (before === 'true' && after === 'false') return SWITCHED_OFF.get(name);
   const [was, will] = [retentionLimit(name, before), retentionLimit(name, after)];
-  if (name === 'deleted.topic.partitions.max' && Number(after) < Number(before))
+  if (name === DELETED_PARTITIONS && Number(after) < Number(before))
     return `keeps ${after} partitions of deleted topics instead of ${before}`;
   if (was === undefined || will === undefined || will >= was) return undefined;
   return `keeps ${KEPT.get(name)} ${limitText(name, will)} instead of ${limitText(name, was)}`;

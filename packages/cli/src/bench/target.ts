@@ -17,9 +17,15 @@ export async function withTarget<Result>(
   work: (relevo: Relevo, topic: string) => Promise<Result>,
 ): Promise<Result> {
   const relevo = await context.connect();
+  const runOn = async (topic: string): Promise<Result> => {
+    const result = await work(relevo, topic);
+    // The figures of an interrupted run are printed, but are not those that were asked for.
+    context.signal.throwIfAborted();
+    return result;
+  };
   if (options.topic !== undefined) {
     await relevo.admin.describeTopic(options.topic);
-    return work(relevo, options.topic);
+    return runOn(options.topic);
   }
   const topic = `bench-${randomBytes(4).toString('hex')}`;
   const { partitions, replicationFactor } = options;
@@ -29,7 +35,7 @@ export async function withTarget<Result>(
     ...(replicationFactor !== undefined && { replicationFactor }),
   });
   try {
-    return await work(relevo, topic);
+    return await runOn(topic);
   } finally {
     if (options.keep === true) context.out.note(`kept topic ${topic}`);
     else await relevo.admin.deleteTopic(topic, { purge: true });

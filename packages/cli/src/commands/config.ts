@@ -1,10 +1,12 @@
 /** `relevo config`: shows and changes the settings of running brokers. */
 import { Command } from 'commander';
-import type { BrokerSetting, BrokerSettingsChange } from '@relevo/client';
+import type { BrokerSetting } from '@relevo/client';
 import { action, integerBetween, withClusterOptions } from '../context.ts';
 import type { CommandContext, Host } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { applyAndWarn } from '../retention-warnings.ts';
+import type { Settings } from '../setting-options.ts';
 import type { Style } from '../style.ts';
 
 interface Options {
@@ -76,11 +78,24 @@ const unset = (
 /** Changes broker settings and prints the new values. It does not ask the affected broker, which may be down. */
 async function change(
   context: CommandContext,
-  wanted: Pick<BrokerSettingsChange, 'set' | 'unset'>,
+  wanted: { readonly set?: Settings; readonly unset?: readonly string[] },
   { broker, dryRun = false }: Options,
 ): Promise<void> {
   const { admin } = await context.connect();
-  await admin.alterBrokerSettings({ ...wanted, broker, validateOnly: dryRun });
+  await applyAndWarn(context, {
+    set: wanted.set ?? {},
+    unset: wanted.unset ?? [],
+    read: async () =>
+      (await admin.describeBrokerSettings()).map(({ name, value, brokers }) => ({
+        name,
+        value: brokers.find((own) => own.broker === broker)?.value ?? value,
+      })),
+    topics:
+      broker === undefined
+        ? async (signal) => (await admin.listTopics({ signal })).map(({ topic }) => topic)
+        : undefined,
+    apply: () => admin.alterBrokerSettings({ ...wanted, broker, validateOnly: dryRun }),
+  });
   const names = wanted.unset ?? Object.keys(wanted.set ?? {});
   const settings = (await admin.describeBrokerSettings()).filter(({ name }) =>
     names.includes(name),

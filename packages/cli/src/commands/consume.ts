@@ -4,7 +4,13 @@ import type { Consumer, Gap, Isolation, Relevo, Stall } from '@relevo/client';
 import { narrowToLast } from '../consume/last-records.ts';
 import { printJobs } from '../consume/jobs.ts';
 import { NewestRecords } from '../consume/newest.ts';
-import { blockedText, rangesOf, type Range, type Wanted } from '../consume/ranges.ts';
+import {
+  blockedText,
+  checkPositions,
+  rangesOf,
+  type Range,
+  type Wanted,
+} from '../consume/ranges.ts';
 import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
 import {
   action,
@@ -122,6 +128,7 @@ async function consume(
   const isMember = options.group !== undefined || options.share !== undefined;
   const isEndless = isMember && options.max === undefined;
   const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
+  await checkPositions(relevo.admin, wanted);
   const decoder = new RecordDecoder(context, options);
   const writer = new RecordWriter(context.out, format, options.max ?? Infinity, decoder);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
@@ -143,6 +150,8 @@ async function consume(
     if (!writer.done) blocked = blockedText(ranges);
   }
   await writer.flush();
+  // A signal is the normal end only of a command that waits for new records.
+  if (!isMember && options.follow !== true) context.signal.throwIfAborted();
   if (blocked !== undefined && !context.signal.aborted) context.out.note(blocked);
   if (context.out.progressTerminal) context.out.note(plural(writer.records, 'record'));
   decoder.finish();

@@ -4,7 +4,13 @@ import { buffer } from 'node:stream/consumers';
 import { Command } from 'commander';
 import { printable, printableCopy } from '@relevo/base/printable';
 import { savedText } from '@relevo/base/saved-text';
-import type { Admin, DescribedGroup, TopicPartitions } from '@relevo/client';
+import {
+  RelevoError,
+  type Admin,
+  type DescribedGroup,
+  type ResetOffset,
+  type TopicPartitions,
+} from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { groupText, lagOf, lagsTable, nameOf, stateText, whyText } from '../group/group-view.ts';
@@ -13,14 +19,27 @@ import {
   describeEach,
   showOrWatch,
   withWatchOptions,
+  type Overview,
   type WatchOptions,
 } from '../group/overview.ts';
 import { keyJson } from '../group/problem-view.ts';
-import { noteTarget, showReset, topicOption, withResetOptions } from '../group/reset-command.ts';
+import {
+  checkedReset,
+  noteTarget,
+  plannedEnds,
+  refusalOf,
+  showReset,
+  topicOption,
+  withResetOptions,
+} from '../group/reset-command.ts';
 import type { Reset, ResetOptions } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
 import { table } from '../output.ts';
+import { brokerGaps, checkComplete, emptyText, groupLagGaps } from '../partial-answers.ts';
 import { pathOption } from '../path-option.ts';
+import { refuseMistakenTime } from '../position.ts';
+import { runSteps } from '../steps.ts';
+import { ignoring } from '../streams/application.ts';
 import { plural } from '../units.ts';
 
 export function groupCommand(host: Host): Command {
@@ -104,13 +123,14 @@ export function groupCommand(host: Host): Command {
 async function listGroups(
   { connect, out }: CommandContext,
   { state }: { state?: string },
-): Promise<ExitCode> {
+): Promise<void> {
   const { admin } = await connect();
   const options = state === undefined ? {} : { states: [state] };
   const { groups, missingBrokers } = await admin.listGroups(options);
+  const gaps = brokerGaps(missingBrokers);
   out.result(groups, () =>
     groups.length === 0
-      ? 'no groups yet; consumers with a group create them'
+      ? emptyText('no groups yet; consumers with a group create them', gaps)
       : table(
           ['group', 'state', 'members', 'type', 'coordinator'],
           groups.map((group) => [
@@ -120,10 +140,7 @@ async function listGroups(
           out.style,
         ),
   );
-  if (missingBrokers.length === 0) return EXIT.ok;
-  throw new CommandError(
-    `broker ${missingBrokers.join(', ')} did not answer, so the groups that it coordinates are missing`,
-  );
+  checkComplete(gaps);
 }
 
 async function describeGroups(
@@ -139,6 +156,7 @@ async function describeGroups(
       .map((group) => show(group, Date.now(), out.style))
       .join('\n\n'),
   );
+  checkComplete(groupLagGaps(groups));
 }
 
 const describeAll = (admin: Admin, names: readonly string[]): Promise<DescribedGroup[]> =>
@@ -163,20 +181,20 @@ async function showLag(
   const { out } = context;
   const { admin } = await context.connect();
   if (topic !== undefined) await admin.describeTopic(topic);
-  const look = async (): Promise<string> => {
-    const all = names.length > 0 ? [] : (await admin.listGroups()).groups;
+  const look = async (): Promise<Overview> => {
+    const listed = names.length > 0 ? undefined : await admin.listGroups();
     // Leave out share groups: their lag is shown by `relevo queue lag`.
-    const wanted = [
-      ...names,
-      ...all.filter(({ type }) => type !== 'share').map(({ group }) => group),
-    ];
-    const lags = (await describeAll(admin, wanted)).flatMap((group) => {
-      if (topic === undefined) return lagOf(group);
+    const wanted = listed?.groups.filter(({ type }) => type !== 'share').map(({ group }) => group);
+    const groups = (await describeAll(admin, wanted ?? names)).flatMap((group) => {
+      if (topic === undefined) return group;
       const partitions = group.partitions.filter((at) => at.topic === topic);
-      return partitions.length === 0 ? [] : lagOf({ ...group, partitions });
+      return partitions.length === 0 ? [] : { ...group, partitions };
     });
-    if (out.json) return JSON.stringify(lags);
-    return lags.length === 0 ? 'no groups yet' : lagsTable(lags, out.style);
+    const gaps = [...brokerGaps(listed?.missingBrokers ?? []), ...groupLagGaps(groups)];
+    const lags = groups.map(lagOf);
+    if (out.json) return { text: JSON.stringify(lags), gaps };
+    const text = lags.length === 0 ? emptyText('no groups yet', gaps) : lagsTable(lags, out.style);
+    return { text, gaps };
   };
   await showOrWatch(context, options, look);
 }
@@ -189,7 +207,9 @@ async function resetOffsets(
   const to = resetPosition(target, Date.now());
   noteTarget(out, target, to);
   const { admin } = await connect();
-  const offsets = await admin.resetGroupOffsets({ group, to, topics, execute });
+  const offsets = await checkedReset({ group, to, topics, execute }, (request) =>
+    admin.resetGroupOffsets(request),
+  );
   return showReset(out, [{ group, offsets }], execute);
 }
 
@@ -225,12 +245,63 @@ async function importOffsets(
     return EXIT.ok;
   }
   const { admin } = await connect();
-  const resets: Reset[] = [];
-  for (const [name, offsets] of byGroup) {
-    const request = { group: name, to: { offsets }, execute };
-    resets.push({ group: name, offsets: await admin.resetGroupOffsets(request) });
+  const plans: (Reset & { readonly wanted: readonly GroupOffset[] })[] = [];
+  for (const [name, wanted] of byGroup) {
+    const offsets = await admin.resetGroupOffsets({ group: name, to: { offsets: wanted } });
+    await checkImportedTimes(wanted, offsets);
+    plans.push({ group: name, wanted, offsets });
   }
-  return showReset(out, resets, execute);
+  if (!execute) return showReset(out, plans, false);
+  const resets: Reset[] = [];
+  await runSteps(
+    plans.map(({ group: name, wanted, offsets }) => ({
+      target: `group ${name}`,
+      check: async () => {
+        const refusal = refusalOf(offsets);
+        if (refusal !== undefined) throw refusal;
+        await checkStopped(admin, name).catch(ignoring('GROUP_ID_NOT_FOUND'));
+      },
+      run: async () => {
+        const request = { group: name, to: { offsets: wanted }, execute };
+        resets.push({ group: name, offsets: await admin.resetGroupOffsets(request) });
+      },
+    })),
+  );
+  return showReset(out, resets, true);
+}
+
+async function checkImportedTimes(
+  wanted: readonly GroupOffset[],
+  plan: readonly ResetOffset[],
+): Promise<void> {
+  for (const { topic, partition, offset } of wanted) {
+    await refuseMistakenTime(
+      offset,
+      () => plannedEnds(plan.filter((at) => at.topic === topic && at.partition === partition)),
+      (time) => `a file takes no times: reset the offsets of ${topic} with --to ${time}`,
+    );
+  }
+}
+
+/** Rejects if the group does not exist or has members. With `topics`, only members that read one of them count. */
+async function checkStopped(
+  admin: Admin,
+  group: string,
+  topics?: readonly TopicPartitions[],
+): Promise<void> {
+  const { members } = await admin.describeGroup(group);
+  const read = new Set(
+    members.flatMap((member) => [...member.topics, ...member.owned.map(({ topic }) => topic)]),
+  );
+  const used = topics?.find(({ topic }) => read.has(topic));
+  if (used !== undefined) {
+    const message = `members of group "${group}" read topic "${used.topic}"; stop them first`;
+    throw new RelevoError('GROUP_SUBSCRIBED_TO_TOPIC', message);
+  }
+  if (topics === undefined && members.length > 0) {
+    const message = `group "${group}" has ${plural(members.length, 'member')}; stop them first`;
+    throw new RelevoError('NON_EMPTY_GROUP', message);
+  }
 }
 
 function offsetsByGroup(
@@ -284,11 +355,13 @@ async function deleteGroups(
   { topic: topics }: { topic?: readonly TopicPartitions[] },
 ): Promise<void> {
   const { admin } = await connect();
-  for (const group of groups) {
+  const remove = async (group: string): Promise<void> => {
     if (topics === undefined) {
       await admin.deleteGroup(group);
       out.result({ group, deleted: true }, (shown) => `deleted group ${shown.group}`);
     } else {
+      // The coordinator would refuse a topic that is being read, and delete the others.
+      if (topics.length > 1) await checkStopped(admin, group, topics);
       await admin.deleteGroupOffsets({ group, topics });
       const names = topics.map(({ topic }) => topic);
       out.result({ group, topics: names, deleted: true }, (shown) => {
@@ -296,5 +369,12 @@ async function deleteGroups(
         return `deleted the offsets of ${shown.group} for ${what}: ${names.join(', ')}`;
       });
     }
-  }
+  };
+  await runSteps(
+    [...new Set(groups)].map((group) => ({
+      target: `group ${group}`,
+      check: () => checkStopped(admin, group, topics),
+      run: () => remove(group),
+    })),
+  );
 }

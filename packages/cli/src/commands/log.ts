@@ -56,6 +56,7 @@ import {
 } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { refuseMistakenTime } from '../position.ts';
 import { logDirs } from './log-dirs.ts';
 import { recordJson } from '../record-json.ts';
 import { bytesText, count, plural } from '../units.ts';
@@ -412,8 +413,18 @@ async function dump(
   options: DumpOptions,
 ): Promise<ExitCode> {
   const { out } = context;
+  const { logs } = findLogs(systemDisk(), directory);
+  await refuseMistakenTime(
+    options.from,
+    // It is enough to know which logs reach that offset.
+    () =>
+      logs.map(({ path, disk }) =>
+        batchesOf(disk, path, options.from).next().done ? 0 : Infinity,
+      ),
+    () => '--from takes no time here: leave it out to see the times of all batches',
+  );
   let damages = 0;
-  for (const { path, disk } of findLogs(systemDisk(), directory).logs) {
+  for (const { path, disk } of logs) {
     const log = nameIn(directory, path);
     if (!out.json) out.line(`log ${log}`);
     if (options.aborted === true) {

@@ -16,6 +16,7 @@ import {
   type Host,
 } from '../context.ts';
 import { table } from '../output.ts';
+import { checkComplete, lagGaps } from '../partial-answers.ts';
 import type { Style } from '../style.ts';
 import { count, durationText, plural } from '../units.ts';
 
@@ -74,6 +75,7 @@ async function list(
 async function describe({ connect, out }: CommandContext, clientId: string): Promise<void> {
   const client = await (await connect()).admin.mqtt.describe(clientId);
   out.result(client, (shown) => clientText(shown, out.style));
+  checkComplete(lagGaps(client.positions));
 }
 
 async function remove({ connect, out }: CommandContext, clientId: string): Promise<void> {

@@ -1,19 +1,20 @@
 /** `relevo queue`: shows queues and their jobs, and controls them. */
 import { printableCopy } from '@relevo/base/printable';
 import { Command } from 'commander';
-import type { Admin } from '@relevo/client';
+import { RelevoError, type Admin } from '@relevo/client';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { action, integerBetween, withClusterOptions } from '../context.ts';
 import type { CommandContext, Host } from '../context.ts';
-import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import { EXIT, usageError } from '../exit-codes.ts';
 import type { ExitCode } from '../exit-codes.ts';
 import { stateText } from '../group/group-view.ts';
 import { describeEach, showOrWatch, withWatchOptions } from '../group/overview.ts';
 import type { WatchOptions } from '../group/overview.ts';
-import { noteTarget, showReset, withResetOptions } from '../group/reset-command.ts';
+import { checkedReset, noteTarget, showReset, withResetOptions } from '../group/reset-command.ts';
 import type { ResetOptions } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
 import { table } from '../output.ts';
+import { brokerGaps, checkComplete, emptyText, lagGaps } from '../partial-answers.ts';
 import { withDeadLetters } from '../queue/dead-letter-count.ts';
 import type { CountedQueue } from '../queue/dead-letter-count.ts';
 import {
@@ -28,8 +29,11 @@ import {
 } from '../queue/queue-view.ts';
 import { RecordDecoder, withDecodeOptions, type DecodeOptions } from '../record-decoder.ts';
 import { recordJson } from '../record-json.ts';
+import { applyAndWarn } from '../retention-warnings.ts';
 import { collect, settingParser } from '../setting-options.ts';
 import type { Settings } from '../setting-options.ts';
+import { runSteps } from '../steps.ts';
+import { ignoring } from '../streams/application.ts';
 import { plural } from '../units.ts';
 
 const DAY_MS = 86_400_000;
@@ -113,6 +117,7 @@ export function queueCommand(host: Host): Command {
 
 async function listQueues({ connect, out }: CommandContext): Promise<void> {
   const { groups, missingBrokers } = await (await connect()).admin.queues.list();
+  const gaps = brokerGaps(missingBrokers);
   const rows = groups.map(({ group, state, members }) => [
     group,
     stateText(state, out.style),
@@ -120,13 +125,10 @@ async function listQueues({ connect, out }: CommandContext): Promise<void> {
   ]);
   out.result(groups, () =>
     groups.length === 0
-      ? 'no queues yet; workers create them'
+      ? emptyText('no queues yet; workers create them', gaps)
       : table(['queue', 'state', 'workers'], rows, out.style),
   );
-  if (missingBrokers.length === 0) return;
-  throw new CommandError(
-    `broker ${missingBrokers.join(', ')} did not answer, so the queues that it coordinates are missing`,
-  );
+  checkComplete(gaps);
 }
 
 const describeAll = (admin: Admin, names: readonly string[]): Promise<CountedQueue[]> =>
@@ -142,6 +144,7 @@ async function describeQueues(
       .map((queue) => queueText(queue, out.style))
       .join('\n\n'),
   );
+  checkComplete(lagGaps(queues.flatMap(({ partitions }) => partitions)));
 }
 
 async function showLag(
@@ -152,11 +155,16 @@ async function showLag(
   const { out } = context;
   const { admin } = await context.connect();
   await showOrWatch(context, options, async () => {
-    const wanted =
-      names.length > 0 ? names : (await admin.queues.list()).groups.map(({ group }) => group);
-    const lags = (await describeAll(admin, wanted)).map(lagOf);
-    if (out.json) return JSON.stringify(lags);
-    return lags.length === 0 ? 'no queues yet' : lagsTable(lags, out.style);
+    const listed = names.length > 0 ? undefined : await admin.queues.list();
+    const queues = await describeAll(admin, listed?.groups.map(({ group }) => group) ?? names);
+    const gaps = [
+      ...brokerGaps(listed?.missingBrokers ?? []),
+      ...lagGaps(queues.flatMap(({ partitions }) => partitions)),
+    ];
+    const lags = queues.map(lagOf);
+    if (out.json) return { text: JSON.stringify(lags), gaps };
+    const text = lags.length === 0 ? emptyText('no queues yet', gaps) : lagsTable(lags, out.style);
+    return { text, gaps };
   });
 }
 
@@ -278,21 +286,40 @@ const forEach =
   (verb: 'pause' | 'resume' | 'delete') =>
   async ({ connect, out }: CommandContext, groups: readonly string[]): Promise<void> => {
     const { admin } = await connect();
-    for (const group of groups) {
-      await admin.queues[verb](group);
-      out.result({ group, [`${verb}d`]: true }, (shown) => `${verb}d queue ${shown.group}`);
-    }
+    await runSteps(
+      [...new Set(groups)].map((group) => ({
+        target: `queue ${group}`,
+        check: async () => {
+          const { workers } = await admin.queues.describe(group);
+          if (verb !== 'delete' || workers.length === 0) return;
+          const message = `queue "${group}" has ${plural(workers.length, 'worker')}; stop them first`;
+          throw new RelevoError('NON_EMPTY_GROUP', message);
+        },
+        run: async () => {
+          await admin.queues[verb](group);
+          out.result({ group, [`${verb}d`]: true }, (shown) => `${verb}d queue ${shown.group}`);
+        },
+      })),
+    );
   };
 
 async function alter(
-  { connect, out }: CommandContext,
+  context: CommandContext,
   group: string,
   { config: set, unset }: { config: Settings; unset: readonly string[] },
 ): Promise<void> {
   if (Object.keys(set).length + unset.length === 0) {
     throw usageError('nothing to change; use --config KEY=VALUE or --unset KEY');
   }
-  const settings = await (await connect()).admin.queues.alter({ group, set, unset });
+  const { out } = context;
+  const { queues } = (await context.connect()).admin;
+  const settings = await applyAndWarn(context, {
+    set,
+    unset,
+    read: async () =>
+      (await queues.describe(group).catch(ignoring('GROUP_ID_NOT_FOUND')))?.settings ?? [],
+    apply: () => queues.alter({ group, set, unset }),
+  });
   out.result({ group, settings }, () => settingsTable(settings, out.style));
   for (const { warning } of settings) if (warning) out.note(`warning: ${warning}`);
 }
@@ -304,6 +331,9 @@ async function reset(
 ): Promise<ExitCode> {
   const to = resetPosition(target, Date.now());
   noteTarget(out, target, to);
-  const offsets = await (await connect()).admin.queues.reset({ group, to, topics, execute });
+  const { queues } = (await connect()).admin;
+  const offsets = await checkedReset({ group, to, topics, execute }, (request) =>
+    queues.reset(request),
+  );
   return showReset(out, [{ group, offsets }], execute);
 }

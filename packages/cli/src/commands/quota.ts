@@ -70,7 +70,7 @@ function rateOf(name: Quota['name'], given: string): number {
 
 function entityOf(name: string | undefined, options: Omit<Entity, 'user'>): Entity {
   const names = [name, options.clientId, options.ip];
-  if (names.includes('') || names.every((one) => one === undefined))
+  if (names.every((one) => one === undefined))
     throw usageError(
       "say whom the limit is for: a user, --client-id or --ip; the name '*' is the default",
     );

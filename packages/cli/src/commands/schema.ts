@@ -6,8 +6,9 @@ import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import { Command, Option } from 'commander';
 import { action, integerBetween, withClusterOptions } from '../context.ts';
 import type { CommandContext, Host } from '../context.ts';
-import { CommandError, usageError } from '../exit-codes.ts';
+import { usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { brokerGaps, checkComplete } from '../partial-answers.ts';
 import { checkSchemas, registerSchemas } from '../schema/check.ts';
 import { importRegistry } from '../schema/import.ts';
 import { writeTypes } from '../schema/types.ts';
@@ -220,7 +221,6 @@ async function settings(
   named: string | undefined,
   options: Partial<Record<(typeof SETTINGS)[number], string>> & { readonly force?: boolean },
 ): Promise<void> {
-  if (named === '') throw usageError('the subject is empty; leave it out for the defaults');
   const { schemas } = (await connect()).admin;
   const subject = named ?? '';
   const { compatibility, mode, normalize, force = false } = options;
@@ -246,8 +246,5 @@ async function violations({ connect, out }: CommandContext, topic: string): Prom
       ? 'no violations; brokers count them from their start, where value.schema.validation is count or refuse'
       : table(['user', 'client', 'host', 'protocol', 'records', 'last', 'why'], rows, out.style),
   );
-  if (found.missingBrokers.length > 0)
-    throw new CommandError(
-      `broker ${found.missingBrokers.join(', ')} did not answer, so its counts are missing`,
-    );
+  checkComplete(brokerGaps(found.missingBrokers));
 }

@@ -5,6 +5,8 @@ import { Command, Option } from 'commander';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { describeEach } from '../group/overview.ts';
+import { checkComplete, groupLagGaps } from '../partial-answers.ts';
+import { runSteps, type Step } from '../steps.ts';
 import {
   checkExists,
   groupOf,
@@ -55,12 +57,14 @@ export function streamsCommand(host: Host): Command {
 async function list({ connect, out }: CommandContext): Promise<void> {
   const { admin } = await connect();
   const ids = applicationIds(await topicNames(admin));
-  const summaries = await describeEach(ids, async (id) => summaryOf(id, await groupOf(admin, id)));
+  const groups = await describeEach(ids, (id) => groupOf(admin, id));
+  const summaries = ids.map((id, at) => summaryOf(id, groups[at]));
   out.result(summaries, (shown) =>
     shown.length === 0
       ? 'no stream applications yet; one appears when it first runs'
       : summariesTable(shown, out.style),
   );
+  checkComplete(groupLagGaps(groups));
 }
 
 async function describe(
@@ -75,9 +79,11 @@ async function describe(
     throw new CommandError(
       `"${id}" has not stored its topology yet; if it does not start, see its log`,
     );
-  out.result(descriptionOf(id, topology, await groupOf(relevo.admin, id)), (shown) =>
+  const group = await groupOf(relevo.admin, id);
+  out.result(descriptionOf(id, topology, group), (shown) =>
     mermaid === true ? mermaidOf(topology.steps) : descriptionText(shown, out.style),
   );
+  if (mermaid !== true) checkComplete(groupLagGaps([group]));
 }
 
 async function reset(
@@ -98,15 +104,23 @@ async function reset(
     );
   }
   if (execute) {
-    const gone = ignoring('UNKNOWN_TOPIC_OR_PARTITION');
+    const deletion = (topic: string): Step => ({
+      target: `topic ${topic}`,
+      run: () => admin.deleteTopic(topic).catch(ignoring('UNKNOWN_TOPIC_OR_PARTITION')),
+    });
     // Take the topics to delete from the application's stored topology, if there is one. The
     // cluster's topic list omits topics that the user may not describe.
     const all = internalTopicsOf(id, topology, topology?.internalTopics ?? existing).own;
     // Delete the stored topology last. While it names a deleted topic, the application refuses to
     // start, so it cannot run on partly deleted state.
-    for (const topic of all) await admin.deleteTopic(topic).catch(gone);
-    await admin.deleteGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND'));
-    await admin.deleteTopic(id + TOPOLOGY_SUFFIX).catch(gone);
+    await runSteps([
+      ...all.map(deletion),
+      {
+        target: `group ${id}`,
+        run: () => admin.deleteGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND')),
+      },
+      deletion(id + TOPOLOGY_SUFFIX),
+    ]);
   }
   const topics = [...own, id + TOPOLOGY_SUFFIX];
   const verb = execute ? 'deleted' : 'would delete';

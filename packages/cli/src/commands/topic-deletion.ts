@@ -3,6 +3,7 @@ import { RelevoError, type TopicPoints } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
+import { runSteps } from '../steps.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { plural } from '../units.ts';
 
@@ -12,7 +13,7 @@ const POINTS_NAMED_MAX = 5;
 
 export async function deleteTopics(
   context: CommandContext,
-  topics: readonly string[],
+  named: readonly string[],
   {
     purge = false,
     eraseBackups = false,
@@ -20,14 +21,22 @@ export async function deleteTopics(
 ): Promise<void> {
   if (eraseBackups && !purge) throw usageError('--erase-backups needs --purge');
   const { admin } = await context.connect();
-  for (const topic of topics) {
+  const topics = [...new Set(named)];
+  const remove = async (topic: string): Promise<void> => {
     await admin.deleteTopic(topic, { purge });
     const backups = purge ? await afterPurge(context, topic, eraseBackups) : undefined;
     context.out.result(
       { topic, deleted: true, backups },
       (shown) => `deleted topic ${topic}${backupsText(context, topic, shown.backups)}`,
     );
-  }
+  };
+  await runSteps(
+    topics.map((topic) => ({
+      target: `topic ${topic}`,
+      check: () => admin.describeTopic(topic),
+      run: () => remove(topic),
+    })),
+  );
   // List the deleted topics, for a hint on undoing the deletion. On an error, just omit the hint.
   const kept = await admin
     .listDeletedTopics({ timeoutMs: HINT_TIMEOUT_MS })

@@ -13,7 +13,9 @@ import { usageError } from '../exit-codes.ts';
 import { follow, throttleOf, withMoveOptions, type MoveOptions } from '../moves/following.ts';
 import { planText } from '../moves/moves-view.ts';
 import { table } from '../output.ts';
+import { applyAndWarn, noteRetention } from '../retention-warnings.ts';
 import { collect, settingParser, type Settings } from '../setting-options.ts';
+import { runSteps, type Step } from '../steps.ts';
 import {
   keptText,
   offsetsText,
@@ -23,6 +25,7 @@ import {
 } from '../topic-view.ts';
 import { plural } from '../units.ts';
 import { deleteTopics, listDeletedTopics, purgeTopic, restoreTopic } from './topic-deletion.ts';
+import { deleteRecords } from './topic-records.ts';
 
 const PARTITIONS_MAX = 10_000;
 const REPLICATION_FACTOR_MAX = 32_767;
@@ -164,6 +167,7 @@ async function createTopic(
         plural(created.replicationFactor, 'replica'),
       ].join(' '),
     );
+    noteRetention(context.out, config);
   } catch (thrown) {
     if (options.ifNotExists !== true || !isCode(thrown, 'TOPIC_ALREADY_EXISTS')) throw thrown;
     context.out.result({ topic, created: false }, () => `topic ${topic} already exists`);
@@ -301,10 +305,10 @@ async function alterTopic(
   }
   const { admin } = await context.connect();
   const { out } = context;
-  if (settings)
-    await admin.alterTopicConfig({ topic, set: config, unset, onWarning: warner(context) });
-  if (partitions !== undefined)
-    await admin.createPartitions(topic, partitions, { onWarning: warner(context) });
+  await runSteps([
+    ...(settings ? [settingsStep(context, admin, topic, options)] : []),
+    ...(partitions === undefined ? [] : [growthStep(context, admin, topic, partitions)]),
+  ]);
   if (replicationFactor === undefined) {
     const now = await admin.describeTopic(topic);
     out.result(now, () => topicText(now, out.style));
@@ -317,22 +321,30 @@ async function alterTopic(
     await follow(context, admin, options, [topic]);
 }
 
-interface DeleteRecordsOptions {
-  readonly before: 'latest' | number;
-  readonly partition: readonly number[];
-}
-
-async function deleteRecords(
+const settingsStep = (
   context: CommandContext,
+  admin: Admin,
   topic: string,
-  { before, partition }: DeleteRecordsOptions,
-): Promise<void> {
-  const { admin } = await context.connect();
-  const partitions = partition.length === 0 ? undefined : partition;
-  const left = await admin.deleteRecords({ topic, before, ...(partitions && { partitions }) });
-  context.out.result({ topic, partitions: left }, () =>
-    left
-      .map((each) => `${topic}-${each.partition} now starts at offset ${each.earliest}`)
-      .join('\n'),
-  );
-}
+  { config: set, unset }: AlterOptions,
+): Step => ({
+  target: 'the settings',
+  run: () =>
+    applyAndWarn(context, {
+      set,
+      unset,
+      read: async () => (await admin.describeTopic(topic)).config,
+      topics: () => Promise.resolve([topic]),
+      apply: () => admin.alterTopicConfig({ topic, set, unset, onWarning: warner(context) }),
+    }),
+});
+
+const growthStep = (context: CommandContext, admin: Admin, topic: string, total: number): Step => ({
+  target: 'the partitions',
+  check: async () => {
+    const { length } = (await admin.describeTopic(topic)).partitions;
+    if (total > length) return;
+    const message = `"${topic}" already has ${plural(length, 'partition')}, and the number can only increase`;
+    throw new RelevoError('INVALID_PARTITIONS', message);
+  },
+  run: () => admin.createPartitions(topic, total, { onWarning: warner(context) }),
+});

@@ -10,7 +10,8 @@ import {
   type CommandContext,
   type Host,
 } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { brokerGaps, checkComplete } from '../partial-answers.ts';
 import { durationOption } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import {
@@ -104,11 +105,7 @@ async function list(
       ? 'no transactions found'
       : transactionsTable(transactions, Date.now(), out.style),
   );
-  if (missingBrokers.length === 0) return;
-  const reasons = missingBrokers.map((id) =>
-    id < 0 ? 'some ids have no coordinator' : `broker ${id} did not answer`,
-  );
-  throw new CommandError(`the list is incomplete: ${reasons.join(', ')}; try again later`);
+  checkComplete(brokerGaps(missingBrokers));
 }
 
 async function describe({ connect, out }: CommandContext, ids: readonly string[]): Promise<void> {

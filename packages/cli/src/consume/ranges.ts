@@ -1,6 +1,7 @@
 /** Converts the --from and --until options of `consume` to an offset range for each partition. */
 import { ApiError } from '@relevo/base/errors';
 import type { Admin, Isolation, StartPosition } from '@relevo/client';
+import { checkPosition } from '../position.ts';
 
 /** Time limit for looking up the start and end offsets. */
 const BOUNDS_TIMEOUT_MS = 10_000;
@@ -35,6 +36,14 @@ interface Query {
 }
 
 type OffsetOf = (partition: number) => number;
+
+/** Refuses a --from or --until that is a time written as an offset. */
+export async function checkPositions(admin: Admin, { topic, from, until }: Wanted): Promise<void> {
+  const logEnds = async (): Promise<number[]> =>
+    (await admin.listOffsets({ topic, timeoutMs: BOUNDS_TIMEOUT_MS })).map(({ offset }) => offset);
+  await checkPosition('--from', from, logEnds);
+  await checkPosition('--until', until, logEnds);
+}
 
 /** Returns the offset range to read in each partition. Records written after this call are not included. */
 export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly Range[]> {

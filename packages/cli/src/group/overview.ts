@@ -5,6 +5,7 @@ import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import type { CommandContext } from '../context.ts';
 import { liveDisplay } from '../live-display.ts';
+import { checkComplete } from '../partial-answers.ts';
 import { quantityBetween } from '../quantity-options.ts';
 
 const WATCH_EVERY_MS = 1000;
@@ -26,23 +27,36 @@ export const withWatchOptions = (command: Command): Command =>
       WATCH_EVERY_MS,
     );
 
+export interface Overview {
+  readonly text: string;
+  /** What is missing from the overview, because brokers did not answer. */
+  readonly gaps: readonly string[];
+}
+
 export async function showOrWatch(
   context: CommandContext,
   { watch, every }: WatchOptions,
-  look: () => Promise<string>,
+  look: () => Promise<Overview>,
 ): Promise<void> {
   const { out } = context;
   if (watch !== true) {
-    out.line(await look());
-    return;
+    const { text, gaps } = await look();
+    if (text !== '') out.line(text);
+    return checkComplete(gaps);
   }
   const show = await liveDisplay(context);
   while (!context.signal.aborted && out.open) {
-    // Show an error and keep refreshing: it may be temporary, as during a coordinator failover.
-    const text = await look().catch((thrown: unknown) =>
-      out.json ? JSON.stringify({ error: messageOf(thrown) }) : printable(messageOf(thrown)),
-    );
-    show(text);
+    const parts: string[] = [];
+    try {
+      const { text, gaps } = await look();
+      if (text !== '') parts.push(text);
+      checkComplete(gaps);
+    } catch (thrown) {
+      // Show an error and keep refreshing: it may be temporary, as during a coordinator failover.
+      const error = messageOf(thrown);
+      parts.push(out.json ? JSON.stringify({ error }) : printable(error));
+    }
+    show(parts.join('\n'));
     await delay(every, undefined, { signal: context.signal }).catch(() => undefined);
   }
 }

@@ -1,9 +1,11 @@
 /** Options and output of `group reset-offsets` and `queue reset`. */
 import { Option, type Command } from 'commander';
-import type { ResetOffset, ResetPosition, TopicPartitions } from '@relevo/client';
+import type { OffsetReset, ResetOffset, ResetPosition, TopicPartitions } from '@relevo/client';
 import { integerBetween } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
 import { table, type Output } from '../output.ts';
+import { checkPosition } from '../position.ts';
+import { reworded } from '../steps.ts';
 import { noteMoment } from '../time.ts';
 import { topicPartitions, type Target } from './reset-options.ts';
 
@@ -47,6 +49,31 @@ export const noteTarget = (
   position: ResetPosition,
 ): void =>
   noteMoment(out, to === undefined ? `--by-duration ${byDuration}` : `--to ${to}`, position);
+
+/** Resets the offsets of a group or queue with `reset`, unless a dry run shows a mistaken time or a partial change. */
+export async function checkedReset(
+  request: OffsetReset,
+  reset: (request: OffsetReset) => Promise<readonly ResetOffset[]>,
+): Promise<readonly ResetOffset[]> {
+  const { to, execute } = request;
+  const plan = (): Promise<readonly ResetOffset[]> => reset({ ...request, execute: false });
+  await checkPosition('--to', to, async () => plannedEnds(await plan()));
+  // The SDK shifts the partitions that it can. All other resets are atomic.
+  if (execute === true && typeof to === 'object' && 'shiftBy' in to) {
+    const refusal = refusalOf(await plan());
+    if (refusal !== undefined)
+      throw reworded(refusal, (message) => `${message}; nothing was changed`);
+  }
+  return reset(request);
+}
+
+/** The planned offsets of a reset. Where the wanted offset is past the end of the log, the plan has that end. */
+export const plannedEnds = (plan: readonly ResetOffset[]): number[] =>
+  plan.map(({ after = Infinity }) => after);
+
+/** The error of the first partition whose offset cannot be moved. */
+export const refusalOf = (plan: readonly ResetOffset[]): Error | undefined =>
+  plan.find(({ error }) => error !== undefined)?.error;
 
 export interface Reset {
   readonly group: string;

@@ -11,8 +11,9 @@ import { isDerived } from '@relevo/schema/json/derived/versions';
 import { SchemaError, comparable, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema, SchemaSource } from '@relevo/schema/schema';
 import type { CommandContext } from '../context.ts';
-import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
+import { runSteps, type Step } from '../steps.ts';
 import { plural } from '../units.ts';
 import { candidatesIn, type Candidate, type FileOptions } from './candidates.ts';
 import { checkRecords } from './check-records.ts';
@@ -51,18 +52,16 @@ export async function registerSchemas(
 ): Promise<ExitCode> {
   const verdicts = await verdictsOn(context, files, options);
   const { admin } = await context.connect();
-  if (!allPass(verdicts, options)) context.out.note('nothing was registered');
-  else
-    for (const [candidate, verdict] of verdicts) {
-      // A JSON Schema generated from code counts as `unchanged` even if its descriptions or
-      // patterns were edited. Register it anyway, to store those edits. Do not do so for a key
-      // schema, because its new schema id would change the bytes of every record key.
-      const mayRenew =
-        candidate.type === 'JSON' &&
-        isDerived(candidate.text) &&
-        candidate.uses?.[0] !== undefined &&
-        candidate.uses.every(({ part }) => part === 'value');
-      if (verdict.status === 'unchanged' && !mayRenew) continue;
+  const registration = ([candidate, verdict]: [Candidate, Verdict]): Step => ({
+    target: `subject ${candidate.subject}`,
+    check: async () => {
+      if (verdict.status === 'unchanged') return;
+      const { mode } = await admin.schemas.settings(candidate.subject);
+      if (mode === 'READWRITE') return;
+      const message = `subject "${candidate.subject}" takes no new versions in the mode ${mode}`;
+      throw new CommandError(message);
+    },
+    run: async () => {
       const metadata =
         verdict.status === 'new' ? await keyMetadataOf(admin, candidate, sourceOf(candidate)) : '';
       const { version, id } = await admin.schemas.register({
@@ -71,9 +70,26 @@ export async function registerSchemas(
       });
       if (version !== verdict.version)
         verdicts.set(candidate, { ...verdict, status: 'registered', version, id });
-    }
+    },
+  });
+  if (allPass(verdicts, options)) {
+    const due = [...verdicts].filter(
+      ([candidate, { status }]) => status !== 'unchanged' || mayRenew(candidate),
+    );
+    await runSteps(due.map(registration));
+  } else context.out.note('nothing was registered');
   return report(context, verdicts, options);
 }
+
+/**
+ * A JSON Schema generated from code counts as `unchanged` even if its descriptions or patterns were edited. It is
+ * registered anyway, to store those edits. A key schema is not, because its new id would change the bytes of every key.
+ */
+const mayRenew = ({ type, text, uses }: Candidate): boolean =>
+  type === 'JSON' &&
+  isDerived(text) &&
+  uses?.[0] !== undefined &&
+  uses.every(({ part }) => part === 'value');
 
 async function verdictsOn(
   context: CommandContext,

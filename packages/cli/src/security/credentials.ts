@@ -21,10 +21,6 @@ export async function securityFrom(
   { addresses, mayAsk }: { readonly addresses: readonly string[]; readonly mayAsk: boolean },
 ): Promise<ConnectionSecurity> {
   const { env } = host;
-  // Refuse empty values, as from `--user "$UNSET"`. Falling back to a default could log in as
-  // somebody else.
-  for (const [name, value] of Object.entries(given))
-    if (value === '') throw usageError(`--${name} must not be empty`);
   const kept = credentialsFor(env, chosenProfile(env, given.profile), addresses);
   const variables = credentialVariables(env);
   const sources =
