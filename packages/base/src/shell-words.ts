@@ -5,6 +5,12 @@ import { printable } from './printable.ts';
 export const shellWord = (word: string): string =>
   /^[\w./:,@+-]+$/.test(word) ? word : `'${printable(word).replaceAll(/['\\]/g, "'\\$&'")}'`;
 
+/** Quotes the last arguments of a command. If one would be taken for an option, `--` comes first. */
+export const shellArguments = (...words: readonly string[]): string =>
+  [...(words.some((word) => word.startsWith('-')) ? ['--'] : []), ...words.map(shellWord)].join(
+    ' ',
+  );
+
 export const shellOption = (name: string, value: string): string =>
   `--${name}${value.startsWith('-') ? '=' : ' '}${shellWord(value)}`;
 

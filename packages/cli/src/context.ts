@@ -24,11 +24,13 @@ import { parseHostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import { AmbiguityError } from '@relevo/base/quantities';
 import { EncodingError } from '@relevo/base/saved-text';
+import { isDestructive } from './destructive-commands.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
 import { Output, type Streams } from './output.ts';
+import type { Connection } from './printed-commands.ts';
 import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
-import { CONNECT_TIMEOUT_MS, securityFrom } from './security/credentials.ts';
+import { CONNECT_TIMEOUT_MS, credentialVariables, securityFrom } from './security/credentials.ts';
 
 /** A command's access to its process: standard streams, environment, signals and exit code. Tests supply a fake. */
 export interface Host extends Streams {
@@ -57,7 +59,11 @@ export interface CommandContext {
   /** gRPC addresses of the first brokers to contact. */
   readonly bootstrap: readonly string[];
   /** The options of the command line that say where and how to connect, by their long names. */
-  readonly connectionOptions: Readonly<Record<string, string>>;
+  readonly connectionOptions: Connection;
+  /** The options with which a printed command reaches the same cluster, whatever the environment is then. */
+  readonly connection: Connection;
+  /** Whether an option's value is from the profile, and not from the command line. */
+  readonly isFromProfile: (option: string) => boolean;
   /** Returns the TLS options and credentials for connecting. The first call may prompt for a password. */
   readonly security: (addresses?: readonly string[]) => Promise<ConnectionSecurity>;
   /**
@@ -109,15 +115,12 @@ export function action<Args extends readonly unknown[]>(
     let out = new Output(host, command.opts<CommonOptions>().json === true);
     let session: Session | undefined;
     try {
-      const options = withProfile(host, command);
-      if (options.json === true && !out.json) out = new Output(host, true);
+      const unused = useProfile(host, command);
+      if (command.opts<CommonOptions>().json === true && !out.json) out = new Output(host, true);
+      if (unused.length > 0 && !out.json) out.note(...unused);
       session = new Session(host, connectionOptions(command));
-      const context = contextOf(
-        host,
-        out,
-        session,
-        options.follow === true || options.watch === true,
-      );
+      if (talksToCluster(command)) out.connection = connectionInUse(host.env, session.given);
+      const context = contextOf(host, out, session, command);
       // The cast is safe, because commander has already validated the arguments and options.
       host.exitCode = (await run(context, ...(args.slice(0, -1) as unknown as Args))) ?? EXIT.ok;
     } catch (thrown) {
@@ -135,30 +138,43 @@ export function action<Args extends readonly unknown[]>(
   };
 }
 
-const contextOf = (host: Host, out: Output, session: Session, waits: boolean): CommandContext => ({
-  host,
-  out,
-  get signal() {
-    return host.signal;
-  },
-  get bootstrap() {
-    return session.bootstrap;
-  },
-  connectionOptions: session.given,
-  security: (addresses) => session.security(addresses),
-  connect: (signal) => (waits ? session.waitForCluster(out) : session.connect(signal)),
-  waitForCluster: () => session.waitForCluster(out),
-  allowing: (timeoutMs) => timeoutMs + 2 * session.connectedInMs,
-});
+function contextOf(host: Host, out: Output, session: Session, command: Command): CommandContext {
+  const { follow, watch } = command.opts<CommonOptions>();
+  const waits = follow === true || watch === true;
+  return {
+    host,
+    out,
+    get signal() {
+      return host.signal;
+    },
+    get bootstrap() {
+      return session.bootstrap;
+    },
+    connectionOptions: session.given,
+    connection: out.connection,
+    isFromProfile: (option) => command.getOptionValueSource(option) === 'config',
+    security: (addresses) => session.security(addresses),
+    connect: async (signal) => {
+      const relevo = await (waits ? session.waitForCluster(out) : session.connect(signal));
+      if (isDestructive(command)) {
+        const from = chosenAddress(host.env, session.given)?.name ?? 'the default';
+        out.changedCluster = { id: relevo.clusterId, bootstrap: session.bootstrap, from };
+      }
+      return relevo;
+    },
+    waitForCluster: () => session.waitForCluster(out),
+    allowing: (timeoutMs) => timeoutMs + 2 * session.connectedInMs,
+  };
+}
 
-/** The options of `command`, completed from the profile if the command talks to a cluster. */
-function withProfile({ env }: Host, command: Command): CommonOptions {
-  const given = command.opts<CommonOptions>();
-  if (command.options.some(({ long }) => long === '--profile')) {
-    const profile = chosenProfile(env, given.profile);
-    if (profile !== undefined) applyProfile(command, profile);
-  }
-  return command.opts<CommonOptions>();
+const talksToCluster = ({ options }: Command): boolean =>
+  options.some(({ long }) => long === '--profile');
+
+/** Completes the options of a command that talks to a cluster. Returns notes about settings that it leaves out. */
+function useProfile({ env }: Host, command: Command): readonly string[] {
+  if (!talksToCluster(command)) return [];
+  const profile = chosenProfile(env, command.opts<CommonOptions>().profile);
+  return profile === undefined ? [] : applyProfile(command, profile);
 }
 
 /** Reads the environment variable RELEVO_BOOTSTRAP, or else RELEVO_BROKERS. Undefined if neither is set. */
@@ -176,24 +192,48 @@ export function addressVariable(
  * Returns the bootstrap addresses. In order of precedence, they come from --bootstrap, --profile,
  * RELEVO_BOOTSTRAP (or its old name RELEVO_BROKERS), the current profile, or the default.
  */
-export function bootstrapFrom(
-  env: Host['env'],
-  options: { readonly bootstrap?: string | undefined; readonly profile?: string | undefined },
-): readonly string[] {
-  const variable = addressVariable(env)?.value;
-  const isFromProfile = options.profile !== undefined || variable === undefined;
-  const given =
-    options.bootstrap ??
-    (isFromProfile ? chosenProfile(env, options.profile)?.settings['bootstrap'] : undefined) ??
-    variable ??
-    DEFAULT_BOOTSTRAP;
-  const addresses = given.split(',').map((address) => address.trim());
+export function bootstrapFrom(env: Host['env'], options: AddressOptions): readonly string[] {
+  const { value = DEFAULT_BOOTSTRAP } = chosenAddress(env, options) ?? {};
+  const addresses = value.split(',').map((address) => address.trim());
   const wrong = addresses.find((address) => (parseHostPort(address)?.port ?? 0) === 0);
   if (wrong === undefined) return addresses;
   throw usageError(
     `"${wrong}" is not a valid broker address; set --bootstrap (or RELEVO_BOOTSTRAP) to host:port, or ` +
       `several separated by commas, for example ${DEFAULT_BOOTSTRAP}`,
   );
+}
+
+interface AddressOptions {
+  readonly bootstrap?: string | undefined;
+  readonly profile?: string | undefined;
+}
+
+/** The bootstrap addresses as the user wrote them, and the name of their source. Undefined means the default. */
+function chosenAddress(
+  env: Host['env'],
+  options: AddressOptions,
+): { readonly name: string; readonly value: string; readonly profile?: string } | undefined {
+  if (options.bootstrap !== undefined) return { name: '--bootstrap', value: options.bootstrap };
+  const variable = addressVariable(env);
+  if (variable !== undefined && options.profile === undefined) return variable;
+  const profile = chosenProfile(env, options.profile);
+  const value = profile?.settings['bootstrap'];
+  if (profile === undefined || value === undefined) return variable;
+  return { name: `profile ${profile.name}`, value, profile: profile.name };
+}
+
+/**
+ * The typed options, and the address if it is from a variable or a profile. A variable may have been set for
+ * one command only, and the current profile may be another when a command is pasted.
+ */
+function connectionInUse(env: Host['env'], typed: Connection): Connection {
+  const address = chosenAddress(env, typed);
+  if (address === undefined) return typed;
+  const { value, profile } = address;
+  // With --profile, the profile's login would win over the one in the variables.
+  const hasLogin = credentialVariables(env).some((source) => Object.values(source).some(Boolean));
+  const namesProfile = profile !== undefined && (typed['profile'] !== undefined || !hasLogin);
+  return namesProfile ? { ...typed, profile } : { ...typed, bootstrap: value };
 }
 
 class Session {

@@ -10,7 +10,7 @@ export async function liveDisplay({ out, host }: CommandContext): Promise<(text:
   const { createLogUpdate } = await import('log-update');
   const update = createLogUpdate(host.stdout);
   return (text) =>
-    update(`${rendered(text)}\n\n${new Date().toLocaleTimeString()}, Ctrl-C to stop`);
+    update(`${rendered(out.pastable(text))}\n\n${new Date().toLocaleTimeString()}, Ctrl-C to stop`);
 }
 
 /** Shows what `look` returns, again and again, until Ctrl-C. */

@@ -4,12 +4,15 @@
  *
  * Ids, keys and error messages are untrusted, so every method except `bytes` escapes control
  * characters. In table cells, notes and the strings of a result, line breaks are escaped too.
+ *
+ * The `relevo` commands in results and notes get the connection in use, except in `verbatim` ones.
  */
 import type { Writable } from 'node:stream';
 import { createRequire } from 'node:module';
 import type Table from 'cli-table3';
 import { printable, printableCopy } from '@relevo/base/printable';
 import { CommandError, EXIT } from './exit-codes.ts';
+import { jsonWithConnection, withConnection, type Connection } from './printed-commands.ts';
 import { NO_STYLE, escaped, rendered, styleOf, type Environment, type Style } from './style.ts';
 
 const require = createRequire(import.meta.url);
@@ -23,6 +26,14 @@ export interface Streams {
 
 export type Cell = string | number | boolean | null | undefined;
 
+/** The cluster that a destructive command changes. */
+export interface ChangedCluster {
+  readonly id: string;
+  readonly bootstrap: readonly string[];
+  /** Where the addresses are from: `--bootstrap`, `RELEVO_BOOTSTRAP`, `profile prod` or `the default`. */
+  readonly from: string;
+}
+
 export class Output {
   /** Whether results are JSON. */
   readonly json: boolean;
@@ -30,6 +41,11 @@ export class Output {
   readonly style: Style;
   /** Colours for errors and notes. */
   readonly noteStyle: Style;
+  /** The connection that printed commands get. */
+  connection: Connection = {};
+  /** Set for a destructive command once it has connected. Its results then name the cluster. */
+  changedCluster: ChangedCluster | undefined;
+  #hasNotedCluster = false;
   readonly #streams: Streams;
   readonly #gone = new AbortController();
   /** Why stdout could not be written. */
@@ -93,12 +109,44 @@ export class Output {
 
   /** Prints the command's result: `value` as one line of JSON with --json, and otherwise `human(value)`. */
   result<Value>(value: Value, human: (shown: Value) => string): void {
-    const text = this.json ? JSON.stringify(value) : human(printableCopy(value));
+    const text = this.json ? JSON.stringify(this.#withCluster(value)) : human(printableCopy(value));
     if (text !== '') this.line(text);
+    this.noteCluster();
+  }
+
+  /** Like `result`, for stored data such as a schema: text in it that looks like a command stays as it is. */
+  verbatimResult<Value>(value: Value, human: (shown: Value) => string): void {
+    const text = this.json ? JSON.stringify(value) : human(printableCopy(value));
+    if (text !== '') this.verbatimLine(text);
+  }
+
+  #withCluster(value: unknown): unknown {
+    const { changedCluster } = this;
+    const isObject = typeof value === 'object' && !Array.isArray(value);
+    return changedCluster !== undefined && isObject ? { ...value, changedCluster } : value;
+  }
+
+  /** Names the changed cluster on stderr, once. A command that waits for long calls this before it waits. */
+  noteCluster(): void {
+    if (this.changedCluster === undefined || this.json || this.#hasNotedCluster) return;
+    this.#hasNotedCluster = true;
+    const { id, bootstrap, from } = this.changedCluster;
+    this.note(`in cluster ${id} at ${bootstrap.join(',')} (from ${from})`);
+  }
+
+  /** Adds the connection to the commands in a text, which may be a line of JSON. */
+  pastable(text: string): string {
+    const isJson = this.json && /^(\{.*\}|\[.*\])$/s.test(text);
+    return (isJson ? jsonWithConnection : withConnection)(text, this.connection);
   }
 
   /** Prints a line on stdout. */
   line(text: string): void {
+    this.verbatimLine(this.pastable(text));
+  }
+
+  /** Like `line`, for stored data such as a record. */
+  verbatimLine(text: string): void {
     if (this.open) this.#streams.stdout.write(`${rendered(text)}\n`);
   }
 
@@ -128,12 +176,14 @@ export class Output {
 
   /** Prints one line on stderr for each argument. */
   note(...lines: readonly string[]): void {
-    this.#streams.stderr.write(`${rendered(lines.map((line) => escaped(line)).join('\n'))}\n`);
+    const text = lines.map((line) => escaped(this.pastable(line))).join('\n');
+    this.#streams.stderr.write(`${rendered(text)}\n`);
   }
 
   /** Replaces the last line of stderr, if it is a terminal. */
   progress(text: string): void {
-    if (this.progressTerminal) this.#streams.stderr.write(`\r\u001b[2K${printable(text)}`);
+    if (this.progressTerminal)
+      this.#streams.stderr.write(`\r\u001b[2K${printable(this.pastable(text))}`);
   }
 
   /** Removes the progress line. */

@@ -5,7 +5,8 @@
  *     {"current":"prod","profiles":{"prod":{"bootstrap":"a:9093,b:9093","consume.format":"%k %v\\n"}}}
  *
  * Each key is an option's long name. A prefix such as `consume.` limits it to that command.
- * The command line always wins. A profile's TLS settings and credentials are used only when
+ * The command line always wins, and a profile does not redirect a command that has a target without it.
+ * A profile's TLS settings and credentials are used only when
  * connecting to that profile's `bootstrap` addresses.
  */
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
@@ -168,13 +169,41 @@ const isSpared = (command: Command, setting: string): boolean =>
   setting !== 'json' &&
   !setting.includes('.');
 
+/** The options that would send a command elsewhere, although it has a target without them. */
+const REDIRECTING: Readonly<Record<string, readonly string[]>> = {
+  'backup.restore': ['topic', 'as'],
+  'bench.consume': ['topic'],
+  'bench.end-to-end': ['topic'],
+  'bench.produce': ['topic'],
+  'config.get': ['broker'],
+  'config.set': ['broker'],
+  'config.unset': ['broker'],
+  doctor: ['broker'],
+  'group.delete': ['topic'],
+  'group.reset-offsets': ['topic'],
+  produce: ['partition', 'file'],
+  'queue.redrive': ['topic', 'to'],
+  'queue.reset': ['topic'],
+  'topic.delete-records': ['partition'],
+  'topic.purge': ['id'],
+  'topic.restore': ['as', 'id'],
+};
+
+/** Whether a setting would redirect the command. One that names exactly this command is meant for it. */
+function redirects(command: Command, setting: string, option: Option): boolean {
+  const path = pathOf(command);
+  return REDIRECTING[path]?.includes(option.name()) === true && !setting.startsWith(`${path}.`);
+}
+
 /**
  * Sets the options of `command` that the command line does not give. Commander has already checked the command
- * line for conflicts, so settings that conflict with it are left out here.
+ * line for conflicts, so settings that conflict with it are left out here. Returns a note for each setting that
+ * is left out because it would redirect the command.
  */
-export function applyProfile(command: Command, { name, settings }: NamedProfile): void {
+export function applyProfile(command: Command, { name, settings }: NamedProfile): string[] {
   const given = command.options.filter((option) => isGiven(command, option));
   const applied: Option[] = [];
+  const notes: string[] = [];
   for (const [setting, value] of Object.entries(settings)) {
     const option = optionFor(command, setting);
     // Skip --bootstrap, which `bootstrapFrom` resolves together with RELEVO_BOOTSTRAP.
@@ -182,6 +211,12 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
     if (isCredentialOption(option) || isSpared(command, setting)) continue;
     if (given.some((other) => conflict(option, other) || replaces(command, other, option)))
       continue;
+    if (redirects(command, setting, option)) {
+      notes.push(
+        `${setting}=${value} of profile ${name} does not apply here; for that, add ${option.long}`,
+      );
+      continue;
+    }
     try {
       const parsed = valueOf(option, value);
       command.setOptionValueWithSource(option.attributeName(), parsed, 'config');
@@ -195,6 +230,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
     if (other === undefined) continue;
     throw usageError(`profile "${name}": ${option.long} cannot be used with ${other.long}`);
   }
+  return notes;
 }
 
 /** Whether the command line gives the option. */
@@ -242,7 +278,7 @@ export function valueOf(option: Option, text: string): unknown {
 }
 
 /** Returns the dotted path of a command, such as `topic.create`. */
-function pathOf(command: Command): string {
+export function pathOf(command: Command): string {
   const { parent } = command;
   if (parent === null) return '';
   const above = pathOf(parent);

@@ -1,19 +1,22 @@
-/**
- * Commands that the command line prints for the user to paste. They repeat the connection options
- * that the user has typed. Without those, they would act on the default cluster.
- */
-import { shellOption } from '@relevo/base/shell-words';
+/** Builds a command for the user to paste, with the connection in use at its end. */
+import { shellWord } from '@relevo/base/shell-words';
 import type { CommandContext } from './context.ts';
+import { connectionWords } from './printed-commands.ts';
 
-/** `words` follow `relevo`, and must already be quoted for the shell. */
-export const suggestedCommand = ({ connectionOptions }: CommandContext, words: string): string =>
-  ['relevo', words, ...connectionWords(connectionOptions)].join(' ');
-
-/** Formats connection options, such as --bootstrap, as shell arguments. */
-export const connectionWords = ({
-  tls,
-  ...connection
-}: CommandContext['connectionOptions']): string[] => [
-  ...(tls === undefined ? [] : ['--tls']),
-  ...Object.entries(connection).map(([name, value]) => shellOption(name, value)),
-];
+/**
+ * @param words What follows `relevo`, already quoted for the shell.
+ * @param names The command's arguments, which may be any text. They follow the first two of `words`.
+ */
+export function suggestedCommand(
+  { connection }: CommandContext,
+  words: string,
+  ...names: readonly string[]
+): string {
+  const [group, verb, ...others] = words.split(' ');
+  const options = [...others, ...connectionWords(connection)];
+  const quoted = names.map(shellWord);
+  const rest = names.some((name) => name.startsWith('-'))
+    ? [...options, '--', ...quoted]
+    : [...quoted, ...options];
+  return ['relevo', group, verb, ...rest].join(' ');
+}

@@ -2,6 +2,7 @@
 import { startCluster } from '@relevo/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { relevo, type Outcome } from './host.ts';
+import { argumentsOf, commandsIn } from './pasting.ts';
 
 async function start(): Promise<{ grpc: string; kafka: string }> {
   const cluster = await startCluster({
@@ -22,9 +23,11 @@ test('the hint of mirror create repeats the address from the command line', asyn
   expect(typed.stderr).toContain(
     `to follow: relevo mirror status old --watch --bootstrap ${target.grpc}\n`,
   );
-  // The environment also applies to the copied command.
+  // The variable may have been set for this one command.
   const inherited = await relevo(create('other'), { env: { RELEVO_BOOTSTRAP: target.grpc } });
-  expect(inherited.stderr).toContain('to follow: relevo mirror status other --watch\n');
+  expect(inherited.stderr).toContain(
+    `to follow: relevo mirror status other --watch --bootstrap ${target.grpc}\n`,
+  );
 });
 
 test('pasted hints restore and erase a topic of the named cluster, not of the default one', async () => {
@@ -49,4 +52,57 @@ test('pasted hints restore and erase a topic of the named cluster, not of the de
   await runNamed('topic create orders');
   await paste(await runNamed('topic delete orders --purge'));
   expect(await keptTopics()).toEqual([1, 0]);
+});
+
+test.each(['orders', '-orders'])(
+  'the undo works after the second deletion of %s',
+  async (topic) => {
+    const { grpc } = await start();
+    const run = (verb: string) => relevo(['topic', verb, '-b', grpc, '--', topic]);
+    await run('create');
+    await run('delete');
+    await run('create');
+    await relevo(['produce', '-b', grpc, '--', topic], { stdin: 'second\n' });
+    const [undo] = commandsIn((await run('delete')).stderr).map(argumentsOf);
+    expect(await relevo(undo, { env: { RELEVO_BOOTSTRAP: grpc } })).toMatchObject({ exitCode: 0 });
+    expect((await relevo(['consume', '-b', grpc, '--', topic])).stdout).toBe('second\n');
+  },
+);
+
+test('JSON has the connection in its advice and names the changed cluster, but data stays as it is', async () => {
+  const { grpc } = await start();
+  const run = (line: string, stdin = '') =>
+    relevo(line.split(' '), { stdin, env: { RELEVO_BOOTSTRAP: grpc } });
+  expect(JSON.parse((await run('consume orders --json')).stderr).error.message).toContain(
+    `relevo topic create orders --bootstrap ${grpc}`,
+  );
+  await run('topic create orders --partitions 1');
+  await run('produce orders', 'first\nsee relevo doctor\n');
+  await run('consume orders --share q --max 1');
+  for (const line of ['consume orders --json', 'queue peek q --json'])
+    expect((await run(line)).stdout).toContain('"see relevo doctor"');
+  expect(JSON.parse((await run('topic delete orders --json')).stdout)).toEqual({
+    topic: 'orders',
+    deleted: true,
+    changedCluster: { id: expect.any(String), bootstrap: [grpc], from: 'RELEVO_BOOTSTRAP' },
+  });
+});
+
+test('the advice of a secure cluster repeats the login, but not the password', async () => {
+  const cluster = await startCluster({ brokers: 1, secure: true });
+  onTestFinished(() => cluster.stop());
+  const env = { RELEVO_PASSWORD: String(cluster.credentials.sasl?.password) };
+  const login = [
+    '-b',
+    String(cluster.bootstrap),
+    '--ca',
+    String(cluster.caFile),
+    '--user',
+    'admin',
+  ];
+  const { stderr } = await relevo(['consume', 'orders', ...login], { env });
+  expect(stderr).not.toContain(env.RELEVO_PASSWORD);
+  const create = argumentsOf(String(commandsIn(stderr).at(-1)));
+  expect(create).toContain(String(cluster.bootstrap));
+  expect((await relevo(create, { env })).stdout).toContain('created topic orders');
 });

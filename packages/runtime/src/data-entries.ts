@@ -1,5 +1,6 @@
 /** What in a data directory is Relevo's, and whether this user may write to it. */
 import { readdirSync, statSync } from 'node:fs';
+import { shellWord } from '@relevo/base/shell-words';
 
 /** The directory that a file system keeps at its root for `fsck`. Only root can read it. */
 export const LOST_AND_FOUND = 'lost+found';
@@ -15,6 +16,6 @@ export function otherOwnerText(path: string, directory: string): string {
   const cause = uid === 0 && path !== directory ? ', as after a start with sudo' : '';
   return (
     `user ${own} cannot write to ${path}, which belongs to ${uid}:${gid}${cause}: change the owner ` +
-    `(chown -R ${own} ${directory})`
+    `(chown -R ${own} ${shellWord(directory)})`
   );
 }

@@ -213,19 +213,21 @@ async function suggest(
   const query = { ...onlyUser(name), fromMs: momentOption(out, '--from', options.from) ?? 0 };
   const { security } = (await context.connect()).admin;
   const { grants, skipped, unknownEvents } = await security.suggest(query);
+  // A saved script may be meant for another cluster, which RELEVO_BOOTSTRAP then names.
+  const connection = out.terminal ? context.connection : context.connectionOptions;
   const commands: string[] = [];
   for (const { user, rights } of grants) {
     for (let at = 0; at < rights.length; at += RIGHTS_PER_COMMAND)
       commands.push(
         aclCommandLine(
-          context,
+          { connection },
           'allow',
           { principal: principalOf({ user }) },
           rights.slice(at, at + RIGHTS_PER_COMMAND),
         ),
       );
   }
-  out.result({ grants, skipped, unknownEvents, commands }, () => commands.join('\n'));
+  out.verbatimResult({ grants, skipped, unknownEvents, commands }, () => commands.join('\n'));
   if (out.json) return;
   for (const one of skipped)
     out.note(

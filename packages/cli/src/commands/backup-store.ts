@@ -36,9 +36,6 @@ async function release(
   out.result({ ...released, executed: execute }, (shown) =>
     releaseText(shown, Date.now(), out.style),
   );
-  const command = suggestedCommand(
-    context,
-    `backup release ${released.folder.generation} --execute`,
-  );
+  const command = suggestedCommand(context, 'backup release --execute', released.folder.generation);
   if (!execute && !out.json) out.note(`nothing was changed; to do this: ${command}`);
 }

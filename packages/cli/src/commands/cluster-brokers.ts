@@ -101,6 +101,7 @@ async function decommission(
     return;
   }
   if (!out.json) out.note(begun, ...plan.notes.filter((note) => !warnings.includes(note)));
+  out.noteCluster();
   const tookMs = await withProgress(
     context,
     (more) => brokers.waitUntilRemoved(broker, more),

@@ -32,6 +32,10 @@ export function doctorCommand(host: Host): Command {
       .option('--strict', 'exit with 1 for a warning too')
       // The old name of --bootstrap.
       .addOption(new Option('--broker <host:port>').argParser(collect).hideHelp())
+      .hook('preAction', (command) => {
+        const { broker } = command.opts<DoctorOptions>();
+        if (broker) command.setOptionValueWithSource('bootstrap', broker.join(','), 'cli');
+      })
       .action(action(host, doctor)),
   );
 }

@@ -229,17 +229,19 @@ async function exportOffsets(
         csvLine([...(names.length > 1 ? [group] : []), topic, partition, offset]),
       )
       .join('\n');
-  if (out.json || out.terminal || offsets.length === 0) out.result(offsets, csv);
+  if (out.json || out.terminal || offsets.length === 0) out.verbatimResult(offsets, csv);
   else await out.bytes(Buffer.from(`${csv(offsets)}\n`));
 }
 
 async function importOffsets(
-  { connect, out, host }: CommandContext,
+  { connect, out, host, isFromProfile }: CommandContext,
   file: string,
   { group, execute = false }: { group?: string; execute?: boolean },
 ): Promise<ExitCode> {
   const bytes = file === '-' ? await buffer(host.stdin) : readFileSync(pathOption(file, host.env));
-  const byGroup = offsetsByGroup(parseOffsets(savedText(bytes)), group);
+  const lines = parseOffsets(savedText(bytes));
+  const isNamed = lines.some((line) => line.group !== undefined);
+  const byGroup = offsetsByGroup(lines, isNamed && isFromProfile('group') ? undefined : group);
   if (byGroup.size === 0 && !out.json) {
     out.note('the file has no offsets; nothing was changed');
     return EXIT.ok;

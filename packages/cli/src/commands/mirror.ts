@@ -5,12 +5,7 @@ import type { MirrorStatus } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { watch } from '../live-display.ts';
-import {
-  definitionFrom,
-  patternList,
-  withConnection,
-  withDefinitionOptions,
-} from '../mirror/definition.ts';
+import { definitionFrom, patternList, withDefinitionOptions } from '../mirror/definition.ts';
 import type { DefinitionOptions } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
 import { LINE_EVERY_MS, progressOn } from '../moves/following.ts';
@@ -116,7 +111,7 @@ async function create(
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
-  const { connect, out, host, connectionOptions } = context;
+  const { connect, out, host } = context;
   const { parts, warnings } = await definitionFrom(host, options);
   if (!parts.source?.bootstrap?.length) throw usageError("give the source's address with --from");
   if (!parts.options?.topics?.length) throw usageError("choose topics with --topics; '*' is all");
@@ -124,7 +119,7 @@ async function create(
   const checked = await mirrors.create(name, parts, { validateOnly: true });
   const plan = {
     ...checked,
-    warnings: [...warnings, ...withConnection(checked.warnings, connectionOptions)],
+    warnings: [...warnings, ...checked.warnings],
   };
   if (!out.json) out.result(plan, (shown) => view.planText(shown, out.style));
   const created = options['dryRun'] !== true && plan.blockers.length === 0;
@@ -136,7 +131,7 @@ async function create(
 }
 
 async function alter(
-  { connect, out, host, connectionOptions }: CommandContext,
+  { connect, out, host }: CommandContext,
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
@@ -149,7 +144,7 @@ async function alter(
     {
       name,
       ...plan,
-      warnings: [...warnings, ...withConnection(plan.warnings, connectionOptions)],
+      warnings: [...warnings, ...plan.warnings],
       altered: true,
     },
     (shown) => `${view.planText(shown, out.style)}\naltered mirror ${name}`.trimStart(),
@@ -239,7 +234,7 @@ async function switchOver(
   hint(
     out,
     execute
-      ? 'now start the clients here, and run "relevo mirror rejoin" at the old site'
+      ? 'now start the clients here, and run "relevo mirror rejoin --bootstrap OLD_SITE"'
       : 'nothing was changed; add --execute to switch',
   );
 }
@@ -249,7 +244,7 @@ async function rejoin(
   name: string,
   options: DefinitionOptions,
 ): Promise<void> {
-  const { connect, out, host, connectionOptions } = context;
+  const { connect, out, host } = context;
   const { mirrors } = (await connect()).admin;
   const stored = (await mirrors.list()).find((one) => one.name === name)?.definition;
   const { parts, warnings } = await definitionFrom(host, options, stored);
@@ -268,7 +263,7 @@ async function rejoin(
     {
       name,
       ...plan,
-      warnings: [...warnings, ...withConnection(plan.warnings, connectionOptions)],
+      warnings: [...warnings, ...plan.warnings],
       executed: execute,
       saved,
     },
@@ -336,7 +331,7 @@ function waiting(out: Output, goal = 'promoted'): (status: MirrorStatus) => void
 }
 
 function followHint(context: CommandContext, name: string): string {
-  return `to follow: ${suggestedCommand(context, `mirror status ${name} --watch`)}`;
+  return `to follow: ${suggestedCommand(context, 'mirror status --watch', name)}`;
 }
 
 function hint(out: Output, text: string): void {

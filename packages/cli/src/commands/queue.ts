@@ -182,8 +182,9 @@ async function peek(
   });
   const decoder = new RecordDecoder(context, options);
   const jobs = stored.map(await decoder.load(stored));
-  if (out.json) out.line(jsonWithRaw(jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) }))));
-  else out.line(jobs.length === 0 ? 'no unfinished jobs' : jobsTable(jobs, out.style));
+  if (out.json)
+    out.verbatimLine(jsonWithRaw(jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) }))));
+  else out.verbatimLine(jobs.length === 0 ? 'no unfinished jobs' : jobsTable(jobs, out.style));
   decoder.finish();
 }
 
@@ -204,7 +205,7 @@ async function showJob(
   const status = await (wait
     ? queues.waitForJob(group, receipt, { timeoutMs: DAY_MS, signal })
     : queues.job(group, receipt, { signal }));
-  out.result(jobJson(status), () => jobText(status));
+  out.verbatimResult(jobJson(status), () => jobText(status));
   return wait && ['failed', 'cancelled'].includes(status.state) ? EXIT.failed : EXIT.ok;
 }
 
@@ -239,7 +240,7 @@ async function listFailed(
   const failed = await (await connect()).admin.queues.failed(group, { limit, skip, signal });
   const columns = ['topic', 'partition', 'offset', 'attempts', 'error'] as const;
   const rows = failed.jobs.map((job) => columns.map((column) => job[column]));
-  out.result(failed, ({ total }) =>
+  out.verbatimResult(failed, ({ total }) =>
     total === 0
       ? 'no failed jobs'
       : `${table(columns, rows, out.style)}\n${rows.length} of ${plural(total, 'failed job')}`,

@@ -179,7 +179,7 @@ async function show(
   if (subject !== undefined)
     query = { subject, ...(version !== undefined && { version, deleted: true }) };
   const found = await (await connect()).admin.schemas.get(query);
-  out.result(found, () => {
+  out.verbatimResult(found, () => {
     out.note(
       `${found.subject} version ${found.version}: ${found.type}, id ${found.id}, GUID ${found.guid}`,
       ...found.references.map((each) => `reference: ${each.name}=${each.subject}@${each.version}`),

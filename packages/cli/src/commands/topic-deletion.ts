@@ -1,4 +1,5 @@
 /** The actions of `relevo topic` that delete topics and undo that. */
+import { shellOption } from '@relevo/base/shell-words';
 import { RelevoError, type TopicPoints } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
@@ -47,7 +48,9 @@ export async function deleteTopics(
   for (const topic of topics) {
     const last = kept.findLast((each) => each.topic === topic);
     if (last === undefined) continue;
-    const command = suggestedCommand(context, `topic ${purge ? 'purge' : 'restore'} ${topic}`);
+    // The undo names the id, because several deleted topics can have the same name.
+    const words = purge ? 'topic purge' : `topic restore ${shellOption('id', last.topicId)}`;
+    const command = suggestedCommand(context, words, topic);
     context.out.note(
       purge
         ? `an earlier topic of this name is still kept; erase it with: ${command}`
@@ -155,6 +158,6 @@ function backupsText(context: CommandContext, topic: string, backups: Backups | 
 }
 
 const eraseCommand = (context: CommandContext, topic: string): string =>
-  suggestedCommand(context, `topic purge ${topic} --erase-backups`);
+  suggestedCommand(context, 'topic purge --erase-backups', topic);
 
 const timeText = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19)}Z`;

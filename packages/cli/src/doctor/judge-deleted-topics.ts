@@ -1,4 +1,5 @@
 /** Reports the deleted topics that still use space. The other checks do not see them. */
+import { shellArguments } from '@relevo/base/shell-words';
 import { plural } from '../units.ts';
 import type { Facts } from './facts.ts';
 import { trouble, well, type Finding } from './findings.ts';
@@ -12,6 +13,6 @@ export function judgeDeletedTopics({ given }: Facts): Finding[] {
     return [well('deleted-topics', 'cluster', `${kept}: relevo topic list --deleted`)];
   const { topic, topicId, offlinePartitions } = offline;
   const found = `${kept}, but ${topic} has ${plural(offlinePartitions, 'partition')} without a leader, for which transactions and decommissions may wait`;
-  const change = `start its brokers, or erase it: relevo topic purge ${topic} --id=${topicId}`;
+  const change = `start its brokers, or erase it: relevo topic purge --id=${topicId} ${shellArguments(topic)}`;
   return [trouble('warn', 'deleted-topics', 'cluster', { found, change })];
 }

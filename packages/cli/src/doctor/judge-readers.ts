@@ -1,5 +1,6 @@
 /** Reports the groups and queues that do not move. It names no key, because its output is often shared. */
 import { printable } from '@relevo/base/printable';
+import { shellArguments } from '@relevo/base/shell-words';
 import { problemsOf } from '@relevo/domain/reader-report';
 import type { DescribeGroupResponse } from '@relevo/rpc/gen/client/groups';
 import type { DescribeQueueResponse } from '@relevo/rpc/gen/client/queue-admin';
@@ -23,7 +24,7 @@ export function judgeReaders({ given }: Facts): Finding[] {
 function finding(kind: 'group' | 'queue', name: string, why: string | undefined): Finding[] {
   if (why === undefined) return [];
   const subject = `${kind} ${printable(name)}`;
-  const change = `see: relevo ${kind} describe ${printable(name)}`;
+  const change = `see: relevo ${kind} describe ${shellArguments(name)}`;
   return [trouble('warn', 'readers', subject, { found: printable(why), change })];
 }
 

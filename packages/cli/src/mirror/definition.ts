@@ -1,13 +1,11 @@
 /** The options of `relevo mirror create` and `alter`, and the definition that they make. */
 import { Option, type Command } from 'commander';
-import { COMMAND_MARK } from '@relevo/base/shell-words';
 import type { MirrorDefinition, MirrorStatus } from '@relevo/client';
 import { readClientProperties } from '../client-properties.ts';
-import { integerBetween, type CommandContext, type Host } from '../context.ts';
+import { integerBetween, type Host } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
 import { quantityBetween } from '../quantity-options.ts';
-import { connectionWords } from '../suggested-command.ts';
 
 const FIELDS = {
   topics: 'topics',
@@ -121,14 +119,3 @@ export async function definitionFrom(
   const isRemoved = stored !== undefined && (url === false || url === '');
   return { parts: { source, registry: isRemoved ? {} : registry, options }, warnings };
 }
-
-/** Some warnings suggest a `relevo` command. This adds the user's connection options, such as --bootstrap, to it. */
-export const withConnection = (
-  warnings: readonly string[],
-  options: CommandContext['connectionOptions'],
-): string[] =>
-  warnings.map((one) =>
-    one.startsWith(COMMAND_MARK)
-      ? one.replace(/relevo \w+ \w+/, (start) => [start, ...connectionWords(options)].join(' '))
-      : one,
-  );

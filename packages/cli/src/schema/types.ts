@@ -50,7 +50,7 @@ export async function writeTypes(
   const code = await moduleOf(schemas, [...new Set(subjects)].sort(), sdk);
   if (given === undefined)
     return out.json || out.terminal
-      ? out.result({ subjects, code }, () => code.trimEnd())
+      ? out.verbatimResult({ subjects, code }, () => code.trimEnd())
       : out.bytes(Buffer.from(code));
   const file = pathOption(given, host.env);
   // Normalize line endings before comparing, because Git may have converted them to CRLF.

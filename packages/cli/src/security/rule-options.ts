@@ -5,7 +5,7 @@ import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { RightPattern, Tasks } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { connectionWords } from '../suggested-command.ts';
+import { connectionWords } from '../printed-commands.ts';
 import { shellOption, shellWord } from '@relevo/base/shell-words';
 
 export interface RuleOptions extends Omit<Tasks, 'rights'> {
@@ -170,7 +170,7 @@ const TASKS: Readonly<Record<string, string>> = {
 
 /** Formats a `relevo acl` command for the user to copy. It includes the current connection options. */
 export function aclCommandLine(
-  { connectionOptions }: CommandContext,
+  { connection }: Pick<CommandContext, 'connection'>,
   verb: string,
   { principal, host = '*' }: { readonly principal: string; readonly host?: string | undefined },
   patterns: readonly RightPattern[],
@@ -180,7 +180,7 @@ export function aclCommandLine(
     shellWord(principal.replace(/^User:(?!-|user:|role:)/i, '')),
     ...new Set(patterns.map(optionOf)),
     ...(host === '*' ? [] : [shellOption('host', host)]),
-    ...connectionWords(connectionOptions),
+    ...connectionWords(connection),
   ].join(' ');
 }
 

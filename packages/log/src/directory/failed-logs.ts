@@ -25,6 +25,7 @@
  * can tell the controller. That draft is in the page cache, like the data that it warns of. So its
  * `failed` lines count too.
  */
+import { shellArguments, shellWord } from '@relevo/base/shell-words';
 import { partitionName, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -157,7 +158,7 @@ export class FailedLogs {
       do:
         'the list is rewritten and now contains all logs. A log with another in-sync replica is copied ' +
         'again from there. For each log without one: stop the broker and run relevo log accept-loss ' +
-        `${this.#root} PARTITION`,
+        `${shellWord(this.#root)} PARTITION`,
     });
   }
 
@@ -312,5 +313,5 @@ export const notTrusted = (root: string, name: string): LogError =>
     `the log of ${name} in ${root} is not trusted: a write or sync failed, so data that can be read may ` +
       'not be on the disk. If there is another in-sync replica, the log is copied again from there. If ' +
       'not, the partition stays offline until you accept that records may be lost: stop the broker and ' +
-      `run relevo log accept-loss ${root} ${name}`,
+      `run relevo log accept-loss ${shellArguments(root, name)}`,
   );

@@ -1,0 +1,32 @@
+/** The commands that delete, skip or take away something. They say in which cluster they did it. */
+import type { Command } from 'commander';
+import { pathOf } from './profiles.ts';
+
+const DESTRUCTIVE: Readonly<Record<string, readonly string[]>> = {
+  acl: ['deny', 'revoke'],
+  backup: ['release', 'reset'],
+  cluster: ['decommission', 'remove-broker', 'remove-voter'],
+  config: ['set', 'unset'],
+  connect: ['reset'],
+  group: ['delete', 'import', 'remove-member', 'reset-offsets'],
+  mirror: ['delete', 'failover', 'promote', 'rejoin', 'resync', 'switch'],
+  mqtt: ['delete'],
+  queue: ['cancel', 'delete', 'reset'],
+  quota: ['unset'],
+  role: ['delete', 'remove'],
+  schedule: ['remove'],
+  schema: ['delete'],
+  streams: ['reset'],
+  topic: ['alter', 'delete', 'delete-records', 'purge'],
+  transaction: ['abort'],
+  user: ['delete', 'password'],
+};
+
+/** Whether the parsed command is destructive, and more than a preview. */
+export function isDestructive(command: Command): boolean {
+  const [group = '', verb = ''] = pathOf(command).split('.');
+  const { execute, dryRun } = command.opts<{ execute?: boolean; dryRun?: boolean }>();
+  const needsExecute = command.options.some(({ long }) => long === '--execute');
+  const isPreview = dryRun === true || (needsExecute && execute !== true);
+  return !isPreview && DESTRUCTIVE[group]?.includes(verb) === true;
+}

@@ -1,0 +1,25 @@
+/** Does with a command's output what a user does: finds the commands in it, and gives them to a shell. */
+import { execFileSync } from 'node:child_process';
+import type { Command } from 'commander';
+import type { Host } from '#compiled/context';
+import { wholeProgram } from '#compiled/program';
+
+const PRINTED = /\brelevo [a-z](?:'[^'\n]*'|\\'|(?!, |\. )[^"`;()\n'])*/g;
+
+export const commandsIn = (text: string): string[] => text.match(PRINTED) ?? [];
+
+/** The arguments that the program gets from a shell. */
+export const argumentsOf = (command: string): string[] =>
+  execFileSync('sh', ['-c', `relevo() { printf '%s\\0' "$@"; }; ${command}`], { encoding: 'utf8' })
+    .split('\0')
+    .slice(0, -1);
+
+/** All commands of the parser, by names such as `topic create`, and whether they connect to a cluster. */
+export async function allCommands(): Promise<Map<string, { connects: boolean }>> {
+  const below = (command: Command, path: string[]): [string, { connects: boolean }][] =>
+    command.commands.length > 0
+      ? command.commands.flatMap((one) => below(one, [...path, one.name()]))
+      : [[path.join(' '), { connects: command.options.some(({ long }) => long === '--profile') }]];
+  const { stdout, stderr } = process;
+  return new Map(below(await wholeProgram({ env: {}, stdout, stderr } as unknown as Host), []));
+}
