@@ -8,7 +8,7 @@ import { Command } from 'commander';
 import { partitionsLine, quorumLine } from '../cluster-view.ts';
 import { pathOption } from '../path-option.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { answering, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
 import { planStore, writeStore } from '../local-cluster/archive-store.ts';
 import { consoleLines } from '../local-cluster/http-port.ts';
@@ -18,6 +18,7 @@ import {
   PORT_DEFAULT,
   brokersAfter,
   configIn,
+  connectionTo,
   planLayout,
   refuseDataElsewhere,
   releaseLayout,
@@ -26,12 +27,7 @@ import {
   type LocalCluster,
   type PlannedCluster,
 } from '../local-cluster/layout.ts';
-import {
-  bootstrapOption,
-  joinedText,
-  reportEnd,
-  untilJoined,
-} from '../local-cluster/membership.ts';
+import { joinedText, reportEnd, untilJoined } from '../local-cluster/membership.ts';
 import { MQTT_PORT_DEFAULT, type MqttOptions } from '../local-cluster/mqtt-ports.ts';
 import { BrokerProcess } from '../local-cluster/processes.ts';
 import { table } from '../output.ts';
@@ -101,13 +97,14 @@ export function startCommand(host: Host): Command {
       '--archive [store]',
       'keep restore points and tiered records in s3://BUCKET/PREFIX, azure://CONTAINER/PREFIX or a directory, from this start on (default: DATA-archive)',
     )
-    .option('--fresh', 'delete all data first, except for the store of --archive')
+    .option('--fresh', 'delete the cluster first; other files and the store of --archive stay')
     .option('--pretty', 'show the log of the brokers in readable form')
     .action(action(host, start));
 }
 
 async function start(context: CommandContext, options: StartOptions): Promise<ExitCode> {
   const startedMs = performance.now();
+  if (options.data === '') throw usageError('--data must not be empty');
   context.host.runAsService?.();
   const cluster = planLayout({
     directory: pathOption(options.data, context.host.env),
@@ -125,6 +122,10 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   await refuseTakenAddresses({ ...cluster, brokers: starting }, cluster.isNew);
   const store = await planStore(context, cluster, options.archive);
   writeLayout(cluster, context.host.env, () => store && writeStore(cluster, store));
+  if (cluster.foreignFiles.length > 0)
+    context.out.note(
+      `--fresh left what Relevo has not written: ${cluster.foreignFiles.join(', ')}`,
+    );
   if (runBy !== undefined) {
     await untilJoined(context, cluster, READY_TIMEOUT_MS);
     return EXIT.ok;
@@ -209,8 +210,10 @@ function welcomeText(
   readyMs: number,
   env: Host['env'],
 ): string {
-  const elsewhere = bootstrapOption(cluster.brokers);
-  const own = topics.find((each) => !each.topic.startsWith(INTERNAL_PREFIX));
+  const connection = connectionTo(cluster.brokers);
+  const own = topics.find(
+    (each) => !each.topic.startsWith(INTERNAL_PREFIX) && !each.topic.startsWith('-'),
+  );
   const topic = own?.topic ?? 'orders';
   const where = relative(process.cwd(), cluster.directory);
   const shown = CLIENT_PROTOCOLS.filter(
@@ -246,21 +249,21 @@ function welcomeText(
     '',
     quorumLine(description),
     partitionsLine(description),
-    ...(topics.length === 0 ? [] : ['', topicsTable(topics)]),
+    ...(topics.length === 0 ? [] : ['', topicsTable(topics, connection)]),
     '',
     ...(cluster.added.length === 0 ? [] : [joinedText(cluster), '']),
     'Next, in another terminal:',
     ...(cluster.secure ? [`  ${cluster.secure.exportLine()}`] : []),
-    ...(own ? [] : [`  npx relevo topic create ${topic} --partitions 6${elsewhere}`]),
-    `  echo hello | npx relevo produce ${topic}${elsewhere}`,
-    `  npx relevo consume ${topic} --from earliest --follow${elsewhere}`,
-    `  npx relevo cluster status --watch${elsewhere}`,
-    ...ifZones(`  npx relevo doctor${elsewhere}`),
+    ...(own ? [] : [`  npx relevo topic create ${topic} --partitions 6 ${connection}`]),
+    `  echo hello | npx relevo produce ${topic} ${connection}`,
+    `  npx relevo consume ${topic} --from earliest --follow ${connection}`,
+    `  npx relevo cluster status --watch ${connection}`,
+    ...ifZones(`  npx relevo doctor ${connection}`),
     '',
     ...(cluster.secure?.instructions(cluster.brokers[0]?.grpc ?? '') ?? []),
     ...consoleLines(cluster, env),
     ...shown.map((protocol) => protocolLine(cluster, protocol)),
-    ...(store ? [`Restore points are kept in ${store}: npx relevo backup list${elsewhere}`] : []),
+    ...(store ? [`Restore points are kept in ${store}: npx relevo backup list ${connection}`] : []),
     'Ctrl-C stops the cluster. The data is kept for the next start.',
   ].join('\n');
 }
@@ -283,7 +286,7 @@ function roleOf(id: number, { controllerId, voters }: DescribedCluster): string 
   return voters.some((voter) => voter.id === id) ? 'broker, voter' : 'broker';
 }
 
-function topicsTable(topics: readonly ListedTopic[]): string {
+function topicsTable(topics: readonly ListedTopic[], connection: string): string {
   const shown = topics.slice(0, TOPICS_SHOWN);
   const more = topics.length - shown.length;
   const rows = shown.map(({ topic, partitions, replicationFactor }) => [
@@ -292,7 +295,7 @@ function topicsTable(topics: readonly ListedTopic[]): string {
     replicationFactor,
   ]);
   const drawn = table(['topic', 'partitions', 'replicas'], rows);
-  return more === 0 ? drawn : `${drawn}\n… and ${more} more: npx relevo topic list`;
+  return more === 0 ? drawn : `${drawn}\n… and ${more} more: npx relevo topic list ${connection}`;
 }
 
 /**

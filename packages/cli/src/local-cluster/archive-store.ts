@@ -26,7 +26,7 @@ const KEYS = [
 
 export type StoreSettings = Pick<NodeConfig, (typeof KEYS)[number]>;
 
-/** The default archive directory is beside the data directory, so that `--fresh` does not delete it. */
+/** The default archive directory is beside the data directory, so that it outlasts that directory. */
 const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-archive`;
 
 /**
@@ -62,7 +62,7 @@ export async function planStore(
     }
     if (kept === undefined && (location + sep).startsWith(cluster.directory + sep))
       throw usageError(
-        `--fresh would delete ${location}: choose a store outside ${cluster.directory}`,
+        `${location} is in the data directory: choose a store outside ${cluster.directory}`,
       );
     await probeStore(store, config).catch((error: unknown) => {
       if (!(error instanceof StoreError) || !kept || (option && error.code === 'REFUSED'))

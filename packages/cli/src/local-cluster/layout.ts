@@ -28,6 +28,7 @@ import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:pat
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { savedText } from '@relevo/base/saved-text';
+import { shellWord } from '@relevo/base/shell-words';
 import { CLIENT_PROTOCOLS, MQTT } from '@relevo/node/config/client-protocols';
 import type { ClientProtocol } from '@relevo/node/config/client-protocols';
 import { readConfig } from '@relevo/node/config/config-file';
@@ -36,8 +37,10 @@ import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import { retirementFile } from '@relevo/node/lifecycle/retirement';
 import { dataEntries, otherOwnerText } from '@relevo/runtime/data-entries';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import { connectionWords } from '../printed-commands.ts';
 import { withMqtt, writeMqttListener } from './mqtt-ports.ts';
 import type { MqttOptions } from './mqtt-ports.ts';
+import { isFileOf, namesIn, removeFiles, shapeOfConfigs, type Shape } from './own-files.ts';
 import { makeSecretFile } from './secret-file.ts';
 import { SecureFiles, secureSettings } from './secure-files.ts';
 
@@ -82,7 +85,7 @@ export interface LayoutOptions extends MqttOptions {
   readonly port?: number | undefined;
   /** A new cluster spreads its brokers over this many zones. */
   readonly zones?: number | undefined;
-  /** Delete the contents of the directory first. */
+  /** Delete the cluster in the directory first. */
   readonly fresh: boolean;
   /** Whether a newly created cluster uses TLS, authentication and ACLs. */
   readonly secure?: boolean;
@@ -101,8 +104,12 @@ interface Description {
 
 /** The local cluster that `relevo start` is about to run. Its files may not have been written yet. */
 export interface PlannedCluster extends LocalCluster {
-  /** Whether the directory contains no cluster yet, or will be wiped. */
+  /** Whether the directory contains no cluster yet, or one that is to be deleted. */
   readonly isNew: boolean;
+  /** The files of the cluster that a new one replaces, relative to the directory. */
+  readonly oldFiles: readonly string[];
+  /** The files that a new cluster leaves alone, because Relevo has not written them. */
+  readonly foreignFiles: readonly string[];
   /** The brokers that this `relevo start` adds to an existing cluster. They are also listed in `brokers`. */
   readonly added: readonly LocalBroker[];
   /** How many brokers the cluster was created with. */
@@ -123,7 +130,16 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
   const isNew = found === undefined;
   const brokerOf = (id: number): LocalBroker => localBroker(directory, port, id, isNew);
   const present = idsUpTo(lastId).filter((id) => isNew || !existsSync(removedFile(directory, id)));
-  const ids = [...present, ...idsToAdd(directory, present, lastId, options.brokers)];
+  const secure = description.secure === true ? new SecureFiles(directory) : undefined;
+  const wanted = options.brokers ?? present.length;
+  if (wanted < present.length) {
+    throw usageError(
+      `the cluster in ${directory} has ${present.length} brokers, and --brokers ${wanted} would lose replicas; omit ` +
+        `the option, and remove brokers while it runs: npx relevo cluster decommission ${present.at(-1)} ` +
+        `${connectionTo(present.map(brokerOf), secure)}; or delete this cluster with --fresh`,
+    );
+  }
+  const ids = [...present, ...idsToAdd(directory, lastId, wanted - present.length)];
   const brokers = withMqtt(ids.map(brokerOf), lastId, options);
   const added = brokers.slice(present.length);
   if (runBy !== undefined && added.length === 0) {
@@ -133,27 +149,35 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
     );
   }
   refuseOtherOwner(directory, brokers);
-  const secure = description.secure === true ? new SecureFiles(directory) : undefined;
-  return { directory, brokers, clusterId, port, secure, isNew, added, founders, zones, runBy };
+  const files = isNew ? filesBefore(directory, description) : { oldFiles: [], foreignFiles: [] };
+  return {
+    directory,
+    brokers,
+    clusterId,
+    port,
+    secure,
+    isNew,
+    added,
+    founders,
+    zones,
+    runBy,
+    ...files,
+  };
+}
+
+/**
+ * The options with which a printed command reaches a local cluster. They name even the default address,
+ * because a variable or a profile may name another cluster.
+ */
+export function connectionTo([first]: readonly LocalBroker[], secure?: SecureFiles): string {
+  const address = first && { bootstrap: first.grpc.replace(HOST, 'localhost') };
+  return connectionWords({ ...address, ...secure?.loginOptions() }).join(' ');
 }
 
 const idsUpTo = (last: number): number[] => Array.from({ length: last }, (_, index) => index + 1);
 
 /** Returns the ids for added brokers. The id of a decommissioned broker is not used again. */
-function idsToAdd(
-  directory: string,
-  present: readonly number[],
-  lastId: number,
-  wanted = present.length,
-): number[] {
-  const more = wanted - present.length;
-  if (more < 0) {
-    throw usageError(
-      `the cluster in ${directory} has ${present.length} brokers, and --brokers ${wanted} would lose replicas; omit ` +
-        `the option, and remove brokers while it runs: npx relevo cluster decommission ${present.at(-1)}. Or ` +
-        'delete this cluster with --fresh',
-    );
-  }
+function idsToAdd(directory: string, lastId: number, more: number): number[] {
   if (lastId + more > BROKERS_MAX) {
     throw usageError(
       `the cluster in ${directory} has used ${lastId} of its ${BROKERS_MAX} ids, so it cannot get ${more} more`,
@@ -251,7 +275,7 @@ export function refuseDataElsewhere(cluster: PlannedCluster, environment: Enviro
     throw new CommandError(
       `log.dir in ${configFile} is ${directory}, which is outside ${cluster.directory}: to use the data next ` +
         `to the file, set log.dir to broker-${id}, and likewise for the other brokers; to run the cluster at the ` +
-        `old location, use --data ${dirname(directory)}`,
+        `old location, use --data ${shellWord(dirname(directory))}`,
       EXIT.configuration,
     );
   }
@@ -277,7 +301,7 @@ const realPath = (path: string): string =>
   existsSync(path) ? realpathSync(path) : join(realPath(dirname(path)), basename(path));
 
 /**
- * Creates a local cluster's missing files. For a new cluster, it empties the directory first. The
+ * Creates a local cluster's missing files. For a new cluster, it removes the old one first. The
  * callback `amend` can edit the brokers' config files before any broker is started from them.
  */
 export function writeLayout(
@@ -293,7 +317,7 @@ export function writeLayout(
     ...(cluster.secure && { secure: true }),
   };
   if (isNew) {
-    empty(directory);
+    removeFiles(directory, cluster.oldFiles);
     mkdirSync(directory, { recursive: true });
     writeDescription(directory, { ...lasting, brokers: founders });
     makeSecretFile(join(directory, SECRET_FILE));
@@ -373,18 +397,24 @@ function foundDescription(directory: string, options: LayoutOptions): Descriptio
   );
 }
 
-function readDescription(path: string): Description {
-  let cause = `"clusterId" must be text, "secure" true or false, and the rest whole numbers, "zones" from 1 to ${ZONES_MAX}`;
+/** Returns the description in the file, or the reason why it has none. */
+function parsedDescription(path: string): Description | string {
   try {
     const read: unknown = JSON.parse(savedText(readFileSync(path)));
     if (isDescription(read)) return read;
+    return `"clusterId" must be text, "secure" true or false, and the rest whole numbers, "zones" from 1 to ${ZONES_MAX}`;
   } catch (error) {
-    cause = messageOf(error);
+    return messageOf(error);
   }
+}
+
+function readDescription(path: string): Description {
+  const parsed = parsedDescription(path);
+  if (typeof parsed !== 'string') return parsed;
   throw new CommandError(
     `${path} does not describe a cluster; restore {"clusterId": …, "brokers": …, "port": …} from the ` +
       'values in the broker-*.yaml files next to it, with "zones" and "secure" if it had those options, ' +
-      `or wipe the directory with --fresh (${cause})`,
+      `or delete this cluster with --fresh (${parsed})`,
     EXIT.configuration,
   );
 }
@@ -402,18 +432,43 @@ const isDescription = (value: unknown): value is Description =>
   (!('zones' in value) || idsUpTo(ZONES_MAX).some((count) => count === value.zones)) &&
   (!('founders' in value) || Number.isInteger(value.founders));
 
-/** Only directories created by `relevo start`, or empty ones, may be written or wiped. */
+/** Only directories created by `relevo start`, or empty ones, may be written to. */
 function refuseForeign(directory: string): void {
-  if (!existsSync(directory) || existsSync(descriptionFile(directory))) return;
+  if (!existsSync(directory)) return;
   if (!statSync(directory).isDirectory()) {
     throw usageError(`--data ${directory} is a file; use a directory`);
   }
-  if (dataEntries(directory).length > 0) {
-    throw usageError(
-      `${directory} is not empty and has no cluster.json, so it is not a data directory of ` +
-        '`relevo start`; choose another one with --data',
-    );
-  }
+  const hasDescription = existsSync(descriptionFile(directory));
+  if (hasDescription ? shapesIn(directory).length > 0 : dataEntries(directory).length === 0) return;
+  const why = hasDescription
+    ? 'has a cluster.json that Relevo has not written'
+    : 'is not empty and has no cluster.json';
+  throw usageError(
+    `${directory} ${why}, so it is not a data directory of \`relevo start\`; choose another one with --data`,
+  );
+}
+
+/** What cluster.json and the brokers' config files say about the cluster here. Either may be damaged. */
+function shapesIn(directory: string): Shape[] {
+  const shapes = [parsedDescription(descriptionFile(directory)), shapeOfConfigs(directory)];
+  return shapes.filter((shape) => typeof shape === 'object');
+}
+
+/** Sorts the files that a new cluster finds. Throws if it would take over one that Relevo has not written. */
+function filesBefore(
+  directory: string,
+  next: Shape,
+): Pick<PlannedCluster, 'oldFiles' | 'foreignFiles'> {
+  const shapes = shapesIn(directory);
+  const names = namesIn(directory);
+  const oldFiles = names.filter((name) => shapes.some((shape) => isFileOf(shape, name)));
+  const foreignFiles = names.filter((name) => !oldFiles.includes(name));
+  const taken = foreignFiles.filter((name) => isFileOf(next, name));
+  if (taken.length === 0) return { oldFiles, foreignFiles };
+  throw usageError(
+    `the new cluster needs the names of files in ${directory} that Relevo has not written: ${taken.join(', ')}; ` +
+      'move them away, or choose another directory with --data',
+  );
 }
 
 /** Throws if the cluster's files belong to another user, as they do after a start with sudo. */
@@ -443,13 +498,6 @@ function isAlive(pid: number): boolean {
     return true;
   } catch (thrown) {
     return thrown instanceof Error && 'code' in thrown && thrown.code === 'EPERM';
-  }
-}
-
-function empty(directory: string): void {
-  if (!existsSync(directory)) return;
-  for (const name of dataEntries(directory)) {
-    rmSync(join(directory, name), { recursive: true, force: true });
   }
 }
 

@@ -2,21 +2,16 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import { listText } from '@relevo/base/list-text';
+import { shellWord } from '@relevo/base/shell-words';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { durationText } from '../units.ts';
 import { httpUrlOf } from './http-port.ts';
-import { PORT_DEFAULT, markRemoved } from './layout.ts';
-import type { LocalBroker, LocalCluster, PlannedCluster } from './layout.ts';
+import { connectionTo, markRemoved } from './layout.ts';
+import type { LocalCluster, PlannedCluster } from './layout.ts';
 import { answersReady, endText, type BrokerProcess } from './processes.ts';
 
 const POLL_MS = 50;
-
-/** Returns the --bootstrap option for printed commands. It is empty if the default address works. */
-export const bootstrapOption = ([first]: readonly LocalBroker[]): string =>
-  first === undefined || first.grpc.endsWith(`:${PORT_DEFAULT}`)
-    ? ''
-    : ` --bootstrap ${first.grpc.replace('127.0.0.1', 'localhost')}`;
 
 /** Waits until the added brokers are ready. The `relevo start` process that runs the cluster launches them. */
 export async function untilJoined(
@@ -32,7 +27,7 @@ export async function untilJoined(
       if (performance.now() > endMs) {
         throw new CommandError(
           `broker ${id} was not ready after ${durationText(timeoutMs)}; see ${logFile}. If there is no such ` +
-            `file, stop process ${cluster.runBy} and run relevo start again`,
+            `file, stop process ${cluster.runBy} and run relevo start --data ${shellWord(cluster.directory)}`,
         );
       }
       await delay(POLL_MS, undefined, { signal });
@@ -41,16 +36,16 @@ export async function untilJoined(
   out.line(joinedText(cluster));
 }
 
-export function joinedText({ added, brokers }: PlannedCluster): string {
+export function joinedText({ added, brokers, secure }: PlannedCluster): string {
   const ids = listText(
     added.map(({ id }) => id),
     'and',
   );
-  const elsewhere = bootstrapOption(brokers);
+  const connection = connectionTo(brokers, secure);
   return [
     `${added.length === 1 ? `Broker ${ids} has` : `Brokers ${ids} have`} joined. With balancer.mode auto, replicas move there by themselves:`,
-    `  npx relevo cluster moves --watch${elsewhere}`,
-    `  npx relevo cluster rebalance${elsewhere}`,
+    `  npx relevo cluster moves --watch ${connection}`,
+    `  npx relevo cluster rebalance ${connection}`,
   ].join('\n');
 }
 
@@ -72,13 +67,13 @@ export async function reportEnd(
       out.note(`could not note that broker ${id} has left: ${messageOf(error)}`);
     }
     const elsewhere =
-      id < (others[0]?.id ?? 0) ? `; commands now need${bootstrapOption(others)}` : '';
+      id < (others[0]?.id ?? 0) ? `; commands now need ${connectionTo(others)}` : '';
     out.note(`broker ${id} was decommissioned, and is not started again${elsewhere}`);
     return;
   }
   if (signal.aborted) return;
   out.note(
     `broker ${id} ended (${endText(end)}); see ${logFile}; to restart it:`,
-    `  npx relevo broker --config ${configFile}`,
+    `  npx relevo broker --config ${shellWord(configFile)}`,
   );
 }

@@ -11,6 +11,7 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SecurityOptions } from '@relevo/client';
 import { createCertificate, type Identity } from '@relevo/runtime/certificate-authority';
+import type { Connection } from '../printed-commands.ts';
 import { pemIn, secretIn } from '../security/secret-input.ts';
 import { shellWord } from '@relevo/base/shell-words';
 import { makeSecretFile } from './secret-file.ts';
@@ -80,6 +81,11 @@ export class SecureFiles {
   /** Returns a shell `export` command that sets the variables with which the CLI logs in as the admin. */
   exportLine(): string {
     return `export RELEVO_CA=${shellWord(this.#path('ca.pem'))} RELEVO_USER=admin RELEVO_PASSWORD_FILE=${shellWord(this.#path(PASSWORD))}`;
+  }
+
+  /** The options with which a command logs in as the admin. */
+  loginOptions(): Connection {
+    return { ca: this.#path('ca.pem'), user: 'admin', 'password-file': this.#path(PASSWORD) };
   }
 
   browserLine(): string {
