@@ -120,6 +120,7 @@ export function action<Args extends readonly unknown[]>(
       if (unused.length > 0 && !out.json) out.note(...unused);
       session = new Session(host, connectionOptions(command));
       if (talksToCluster(command)) out.connection = connectionInUse(host.env, session.given);
+      out.names = command.args;
       const context = contextOf(host, out, session, command);
       // The cast is safe, because commander has already validated the arguments and options.
       host.exitCode = (await run(context, ...(args.slice(0, -1) as unknown as Args))) ?? EXIT.ok;

@@ -6,11 +6,11 @@ import { rendered } from './style.ts';
 
 /** Returns a function that prints a --watch update. On a terminal, each update overwrites the previous one. */
 export async function liveDisplay({ out, host }: CommandContext): Promise<(text: string) => void> {
-  if (!out.terminal || out.json) return (text) => out.line(out.json ? text : `${text}\n`);
+  if (!out.terminal || out.json) return (text) => out.verbatimLine(out.json ? text : `${text}\n`);
   const { createLogUpdate } = await import('log-update');
   const update = createLogUpdate(host.stdout);
   return (text) =>
-    update(`${rendered(out.pastable(text))}\n\n${new Date().toLocaleTimeString()}, Ctrl-C to stop`);
+    update(`${rendered(text)}\n\n${new Date().toLocaleTimeString()}, Ctrl-C to stop`);
 }
 
 /** Shows what `look` returns, again and again, until Ctrl-C. */
@@ -23,10 +23,11 @@ export async function watch(
   const show = await liveDisplay(context);
   while (!signal.aborted && out.open) {
     try {
-      show(await look());
+      show(out.pastable(await look()));
     } catch (thrown) {
       // Show the error and keep refreshing: it may be temporary, as during a controller election.
-      show(out.json ? JSON.stringify({ error: messageOf(thrown) }) : messageOf(thrown));
+      const error = messageOf(thrown);
+      show(out.pastable(out.json ? JSON.stringify({ error }) : error));
     }
     await delay(everyMs, undefined, { signal }).catch(() => undefined);
   }

@@ -12,7 +12,7 @@ import { createRequire } from 'node:module';
 import type Table from 'cli-table3';
 import { printable, printableCopy } from '@relevo/base/printable';
 import { CommandError, EXIT } from './exit-codes.ts';
-import { jsonWithConnection, withConnection, type Connection } from './printed-commands.ts';
+import { dataIn, jsonWithConnection, withConnection, type Connection } from './printed-commands.ts';
 import { NO_STYLE, escaped, rendered, styleOf, type Environment, type Style } from './style.ts';
 
 const require = createRequire(import.meta.url);
@@ -43,6 +43,8 @@ export class Output {
   readonly noteStyle: Style;
   /** The connection that printed commands get. */
   connection: Connection = {};
+  /** The arguments of the command line, which messages quote. */
+  names: readonly string[] = [];
   /** Set for a destructive command once it has connected. Its results then name the cluster. */
   changedCluster: ChangedCluster | undefined;
   #hasNotedCluster = false;
@@ -110,7 +112,8 @@ export class Output {
   /** Prints the command's result: `value` as one line of JSON with --json, and otherwise `human(value)`. */
   result<Value>(value: Value, human: (shown: Value) => string): void {
     const text = this.json ? JSON.stringify(this.#withCluster(value)) : human(printableCopy(value));
-    if (text !== '') this.line(text);
+    const data = text.includes('relevo ') ? printableCopy(dataIn(value)) : [];
+    if (text !== '') this.verbatimLine(this.pastable(text, data));
     this.noteCluster();
   }
 
@@ -134,10 +137,13 @@ export class Output {
     this.note(`in cluster ${id} at ${bootstrap.join(',')} (from ${from})`);
   }
 
-  /** Adds the connection to the commands in a text, which may be a line of JSON. */
-  pastable(text: string): string {
+  /** Adds the connection to the commands in a text, which may be a line of JSON, but not to those in `data`. */
+  pastable(text: string, data: readonly string[] = []): string {
     const isJson = this.json && /^(\{.*\}|\[.*\])$/s.test(text);
-    return (isJson ? jsonWithConnection : withConnection)(text, this.connection);
+    return (isJson ? jsonWithConnection : withConnection)(text, this.connection, [
+      ...this.names,
+      ...data,
+    ]);
   }
 
   /** Prints a line on stdout. */

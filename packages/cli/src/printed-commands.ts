@@ -21,7 +21,9 @@ const COMMAND = new RegExp(String.raw`\b(relevo ${NAME})\b((?: (?!relevo [a-z])$
 /** At most one argument, and then options: no sentence goes on like this. */
 const NO_PROSE = new RegExp(`^(?: (?!-)${WORD})?(?: --[a-z-]+(?:[ =](?!--)${WORD})?)*$`);
 const END = /^(?:$|[\n"`;)]|, )/;
-const JSON_STRING = /"[^"\\]*(?:\\.[^"\\]*)*"/g;
+/** The keys of a result that hold Relevo's own sentences. What is under other keys may be a user's data. */
+const ADVICE_KEY =
+  /^(advice|blockers|change|do|error|event|found|message|notes?|problems?|reasons?|warnings?|why)$/;
 
 /** Formats a connection as words of a shell. */
 export const connectionWords = ({ tls, ...connection }: Connection): string[] => [
@@ -29,27 +31,53 @@ export const connectionWords = ({ tls, ...connection }: Connection): string[] =>
   ...Object.entries(connection).map(([name, value]) => shellOption(name, value)),
 ];
 
-/** Adds the connection to each command in `text` that does not name a cluster yet. */
-export function withConnection(text: string, connection: Connection): string {
+/**
+ * Adds the connection to each command in `text` that does not name a cluster yet.
+ *
+ * @param data Names and other texts of users. They stay as they are, even if they look like a command.
+ */
+export function withConnection(
+  text: string,
+  connection: Connection,
+  data: readonly string[] = [],
+): string {
   if (!text.includes('relevo ')) return text;
   const options = connectionWords(connection).join(' ');
   if (options === '') return text;
   return text.replaceAll(COMMAND, (whole: string, name: string, rest: string, at: number) => {
+    if (data.some((one) => one.includes(name) && covers(text, one, at))) return whole;
     if (rest.includes(options) || / --(?:bootstrap|profile)[ =]/.test(rest)) return whole;
     const hasEnd = NO_PROSE.test(rest) && END.test(text.slice(at + whole.length));
     return hasEnd ? `${whole} ${options}` : `${name} ${options}${rest}`;
   });
 }
 
-/**
- * Does the same for the strings in a line of JSON. A string that begins with "relevo " stays as it
- * is: it is a name, such as a group's, or a command that was made with its connection.
- */
-export function jsonWithConnection(json: string, connection: Connection): string {
+/** Whether the character at `at` belongs to an occurrence of `part`. */
+function covers(text: string, part: string, at: number): boolean {
+  const start = text.lastIndexOf(part, at);
+  return start >= 0 && at < start + part.length;
+}
+
+/** Does what `withConnection` does, for the advice in a line of JSON. */
+export function jsonWithConnection(
+  json: string,
+  connection: Connection,
+  data: readonly string[] = [],
+): string {
   if (!json.includes('relevo ')) return json;
-  return json.replaceAll(JSON_STRING, (literal) =>
-    literal.indexOf('relevo ') > 1
-      ? JSON.stringify(withConnection(String(JSON.parse(literal)), connection))
-      : literal,
-  );
+  const complete = (value: unknown): unknown =>
+    typeof value === 'string' ? withConnection(value, connection, data) : value;
+  return JSON.stringify(JSON.parse(json), (key, value: unknown) => {
+    if (!ADVICE_KEY.test(key)) return value;
+    return Array.isArray(value) ? value.map(complete) : complete(value);
+  });
+}
+
+/** The strings in a result that are no advice, but could be taken for a command. */
+export function dataIn(value: unknown, key = ''): string[] {
+  if (typeof value === 'string')
+    return value.includes('relevo ') && !ADVICE_KEY.test(key) ? [value] : [];
+  if (Array.isArray(value)) return value.flatMap((one) => dataIn(one, key));
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return [];
+  return Object.entries(value).flatMap(([name, one]) => dataIn(one, name));
 }

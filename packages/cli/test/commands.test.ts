@@ -107,7 +107,7 @@ describe('topics', () => {
     const { exitCode, stderr } = await relevo(['topic', ...argv]);
     expect(exitCode).toBe(1);
     expect(stderr).toContain(
-      'topic "nope" does not exist: list the existing topics with "relevo topic list"\n',
+      `topic "nope" does not exist: list the existing topics with "relevo topic list --bootstrap ${cluster.bootstrap}"\n`,
     );
   });
 

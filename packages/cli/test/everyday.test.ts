@@ -398,6 +398,7 @@ describe('topic', () => {
     );
     expect([exitCode, stderr]).toEqual([1, expect.stringContaining('committed records up to')]);
     expect(await json(['topic', 'delete-records', 'shortened', '--before', 'latest'])).toEqual({
+      changedCluster: expect.objectContaining({ bootstrap: [cluster.bootstrap] }),
       topic: 'shortened',
       partitions: [
         { partition: 0, earliest: 0 },

@@ -34,9 +34,9 @@ test.each([
 });
 
 test('JSON stays valid, and a name in it stays as it is', () => {
-  const json = JSON.stringify({ group: 'relevo audit', change: 'see "relevo doctor"' });
+  const json = JSON.stringify({ group: 'my relevo audit', change: 'see "relevo doctor"' });
   expect(JSON.parse(jsonWithConnection(json, { ca: 'my "ca".pem', tls: 'true' }))).toEqual({
-    group: 'relevo audit',
+    group: 'my relevo audit',
     change: `see "relevo doctor --tls --ca 'my "ca".pem'"`,
   });
 });

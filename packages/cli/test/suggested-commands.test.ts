@@ -1,4 +1,5 @@
 /** The commands that the command line suggests address the cluster that the user has named. */
+import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { relevo, type Outcome } from './host.ts';
@@ -81,6 +82,26 @@ test('JSON has the connection in its advice and names the changed cluster, but d
   await run('consume orders --share q --max 1');
   for (const line of ['consume orders --json', 'queue peek q --json'])
     expect((await run(line)).stdout).toContain('"see relevo doctor"');
+  const schema = JSON.stringify({
+    type: 'record',
+    name: 'R',
+    doc: 'see relevo doctor',
+    fields: [],
+  });
+  const client = await Relevo.connect({ bootstrap: grpc });
+  onTestFinished(() => client.close());
+  await client.admin.schemas.register({ subject: 'orders-value', type: 'AVRO', text: schema });
+  for (const line of [
+    'schema show orders-value',
+    'schema show orders-value --json',
+    'schema types --json',
+  ])
+    expect((await run(line)).stdout).toMatch(/see relevo doctor(?! --)/);
+  await run('group import - --execute', 'my relevo audit,orders,0,1\n');
+  for (const line of ['group list', 'group list --json', 'group lag', 'group lag --json'])
+    expect((await run(line)).stdout).toMatch(/my relevo audit(?! --)/);
+  const missing = await relevo(['group', 'describe', 'relevo doctor', '-b', grpc]);
+  expect(missing.stderr).toContain('group "relevo doctor" does not exist');
   expect(JSON.parse((await run('topic delete orders --json')).stdout)).toEqual({
     topic: 'orders',
     deleted: true,

@@ -168,7 +168,7 @@ test('the command line removes a broker too', async () => {
     error: { code: 'INVALID_REQUEST', message: expect.stringContaining('has replicas') },
   });
   await relevo.admin.deleteTopic('alone');
-  expect(await relevoCommand('remove-broker', '4')).toEqual({ removed: 4 });
+  expect(await relevoCommand('remove-broker', '4')).toMatchObject({ removed: 4 });
 });
 
 test('variables of a Kubernetes service are ignored with one hint', async () => {

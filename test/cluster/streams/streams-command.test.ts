@@ -102,6 +102,7 @@ test('a reset deletes only what belongs to a stopped application, which then sta
 
   const own = [...stored.internalTopics.toSorted(), 'shop.streams-topology'];
   expect(await json('reset shop --execute')).toEqual({
+    changedCluster: expect.objectContaining({ id: client.clusterId }),
     id: 'shop',
     executed: true,
     group: 'shop',

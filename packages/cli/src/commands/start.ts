@@ -8,7 +8,7 @@ import { Command } from 'commander';
 import { partitionsLine, quorumLine } from '../cluster-view.ts';
 import { pathOption } from '../path-option.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { answering, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
 import { planStore, writeStore } from '../local-cluster/archive-store.ts';
 import { consoleLines } from '../local-cluster/http-port.ts';
@@ -104,7 +104,6 @@ export function startCommand(host: Host): Command {
 
 async function start(context: CommandContext, options: StartOptions): Promise<ExitCode> {
   const startedMs = performance.now();
-  if (options.data === '') throw usageError('--data must not be empty');
   context.host.runAsService?.();
   const cluster = planLayout({
     directory: pathOption(options.data, context.host.env),
