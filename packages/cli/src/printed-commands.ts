@@ -46,7 +46,8 @@ export function withConnection(
   if (options === '') return text;
   return text.replaceAll(COMMAND, (whole: string, name: string, rest: string, at: number) => {
     if (data.some((one) => one.includes(name) && covers(text, one, at))) return whole;
-    if (rest.includes(options) || / --(?:bootstrap|profile)[ =]/.test(rest)) return whole;
+    const namesCluster = / --(?:bootstrap|profile)[ =]/.test(rest.replaceAll(/'[^']*'/g, ''));
+    if (namesCluster || rest.includes(options)) return whole;
     const hasEnd = NO_PROSE.test(rest) && END.test(text.slice(at + whole.length));
     return hasEnd ? `${whole} ${options}` : `${name} ${options}${rest}`;
   });

@@ -26,6 +26,7 @@ test.each([
   'Compute anew: relevo streams reset§ shop. Or keep the state',
   String.raw`see: relevo group describe 'it'\''s relevo topic list'§`,
   'run "relevo mirror rejoin --bootstrap OLD_SITE"',
+  "see: relevo group describe 'a --profile b'§",
   'change it with "relevo config"',
 ])('%s', (marked) => {
   expect(withConnection(marked.replaceAll('§', ''), connection)).toBe(

@@ -45,7 +45,9 @@ test('a forced decommission and a rebalance are cancelled, and a vote is given a
   await eventually('cluster status', /serving, leaving[^]*1 move running/);
   await createPaused('one-rack');
   expect(await run('cluster decommission 4 --cancel --no-wait', 2)).toMatch(/cannot be used with/);
-  expect(await run('cluster decommission 4 --cancel')).toBe('broker 4 stays in the cluster\n');
+  expect(await run('cluster decommission 4 --cancel')).toMatch(
+    /^broker 4 stays in the cluster\nin cluster /,
+  );
   await eventually('cluster moves', /^no replicas are moving\n$/);
   await vi.waitFor(async () => expect(await replicas('orders')).toEqual(before), LONG_WAIT);
 

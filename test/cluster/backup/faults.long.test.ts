@@ -23,7 +23,7 @@ const objectsIn = (store: string, text: string): string[] =>
     .map((key) => join(store, key));
 
 /** The last command in a text, without the name of the program. */
-const adviceIn = (text: string): string => [...text.matchAll(/: relevo ([\w -]+)/g)].at(-1)[1];
+const adviceIn = (text: string): string => [...text.matchAll(/: relevo ([\w .:,-]+\w)/g)].at(-1)[1];
 
 async function started(settings = {}) {
   const store = storeDirectory();

@@ -140,7 +140,7 @@ test('a schedule that has ticked in the future repeats nothing, and says that it
     async () => (await listed()).problem?.includes('no tick repeats'),
     SOON,
   );
-  expect(await doctor()).toContain('relevo schedule remove reports often');
+  expect(await doctor()).toMatch(/relevo schedule remove --bootstrap \S+ reports often/);
   expect(
     cluster
       .broker(1)

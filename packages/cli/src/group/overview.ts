@@ -41,7 +41,7 @@ export async function showOrWatch(
   const { out } = context;
   if (watch !== true) {
     const { text, gaps } = await look();
-    if (text !== '') out.line(text);
+    if (text !== '') out.verbatimLine(text);
     return checkComplete(gaps);
   }
   const show = await liveDisplay(context);
@@ -54,7 +54,7 @@ export async function showOrWatch(
     } catch (thrown) {
       // Show an error and keep refreshing: it may be temporary, as during a coordinator failover.
       const error = messageOf(thrown);
-      parts.push(out.json ? JSON.stringify({ error }) : printable(error));
+      parts.push(out.pastable(out.json ? JSON.stringify({ error }) : printable(error)));
     }
     show(parts.join('\n'));
     await delay(every, undefined, { signal: context.signal }).catch(() => undefined);
