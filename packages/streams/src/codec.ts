@@ -37,6 +37,12 @@ export function keepBytes(value: unknown, bytes: Buffer): void {
   if (typeof value === 'object' && value !== null) sourceBytes.set(value, bytes);
 }
 
+/** Lets state stores save a copy of a value as the record bytes of its original, if those are remembered. */
+export function copySourceBytes(original: object, copy: object): void {
+  const bytes = sourceBytes.get(original);
+  if (bytes !== undefined) sourceBytes.set(copy, bytes);
+}
+
 export function pack(codec: Codec, value: unknown): unknown {
   if (codec === undefined || value === null || value === undefined) return value;
   if (codec.kind === 'source') {

@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import { inspect, types } from 'node:util';
 import { RelevoError } from '@relevo/client';
 import { invalid } from '@relevo/client/internal';
-import { isAvroRecord, isJson, isPlain } from './values.ts';
+import { isAvroRecord, isJson, isPlain, isThenable } from './values.ts';
 
 /** Throws if JSON would lose a part of the value. A bigint becomes a string that begins with `bigintPrefix`. */
 export function outputOf(value: unknown, bigintPrefix: string = ''): string | Uint8Array {
@@ -45,6 +45,7 @@ function bytesOf(value: unknown): Uint8Array | undefined {
 
 /** The replacer for `JSON.stringify`. `value` is the result of `toJSON`, and `this[name]` is the original. */
 function replace(this: Record<string, unknown>, name: string, value: unknown): unknown {
+  if (isThenable(this[name])) throw notJson(name, this[name]);
   if (typeof value === 'object' && value !== null) return replaceObject(name, value);
   const isLost =
     typeof value === 'symbol' ||

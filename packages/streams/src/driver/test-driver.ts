@@ -16,6 +16,7 @@ import {
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { KeyInput, SourceOptions } from '../api.ts';
 import { StreamsApp } from '../app.ts';
+import { copyOf, ownBytes } from '../copy.ts';
 import { msOf } from '../durations.ts';
 import type { Duration } from '../durations.ts';
 import type { StreamsMetrics } from '../metrics.ts';
@@ -141,6 +142,7 @@ export class TestDriver {
   send(topic: string, records: TestInput | readonly TestInput[]): Promise<void>;
   send(to: string | Topic, records: TestInput | readonly TestInput[]): Promise<void> {
     const topic = nameOf(to);
+    const inputs = copyOf([records].flat()) as TestInput[];
     return this.#calls.runEagerly(async () => {
       const sources = sourcesOf(this.#clean.plan.graph);
       const source = sources.find((each) => each.topic === topic);
@@ -150,8 +152,9 @@ export class TestDriver {
           topic,
           sources.map((each) => each.topic),
         );
-      const prepared = [records].flat().map((input) => this.#prepare(source, input));
-      return this.#run(0, await Promise.all(prepared));
+      const prepared: PreparedRecord[] = [];
+      for (const input of inputs) prepared.push(await this.#prepare(source, input));
+      return this.#run(0, prepared);
     });
   }
 
@@ -225,8 +228,8 @@ export class TestDriver {
           encodeRecord({ takes: 'input', ...definition }, { key, value, headers: list }),
         )
       : {
-          key: await fieldOf(key, options.key, keyText),
-          value: await fieldOf(value, options.value, plainValue),
+          key: ownBytes(await fieldOf(key, options.key, keyText)),
+          value: ownBytes(await fieldOf(value, options.value, plainValue)),
           headers: list,
         };
     return {

@@ -3,7 +3,7 @@ import type { RecordInfo, StateSerializer } from '../api.ts';
 import { pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
 import { copyOf } from '../copy.ts';
-import { synchronous } from './operator.ts';
+import { settled } from './operator.ts';
 import type { Event } from './operator.ts';
 
 /** The functions of an aggregation. If the user gave a serializer, they take and return serialized aggregates. */
@@ -45,7 +45,7 @@ export const aggregating = (aggregator: AnyAggregator, codec: Codec): Aggregatio
   label: 'aggregate',
   codec,
   // Copy the initial value: `initial()` may return a shared object, and `add` may mutate it.
-  add: (packed = copyOf(aggregator.initial()), event) =>
+  add: (packed = copyOf(settled(aggregator.initial())), event) =>
     updated(codec, packed, (sum) => aggregator.add(sum, event.value, event)),
   merge: (earlier, later) =>
     updated(codec, earlier, (sum) => aggregator.merge?.(sum, unpack(codec, later))),
@@ -55,7 +55,7 @@ export const aggregating = (aggregator: AnyAggregator, codec: Codec): Aggregatio
 function updated(codec: Codec, packed: unknown, update: (sum: unknown) => unknown): unknown {
   const before = unpack(codec, packed);
   const hadNaN = hasNaN(before, 0);
-  const sum = synchronous(update(before));
+  const sum = settled(update(before));
   if (sum === undefined)
     throw new TypeError('the new sum is undefined; the function must return it');
   if (!hadNaN && hasNaN(sum, 0))

@@ -6,9 +6,10 @@ import type { RetryPolicy } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
 import { deferred, errorKind, isUnrecoverable, onAbort } from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
+import { KeptValue } from '../copy.ts';
 import { durationText } from '../durations.ts';
 import type { RunningCall } from '../task/running-calls.ts';
-import { remade } from './operator.ts';
+import { remade, withKept } from './operator.ts';
 import type { CreateOperator, Event, OperatorContext } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
 
@@ -32,15 +33,16 @@ export function mapAsync(step: AsyncStep): CreateOperator {
     const calls = new OrderedCalls(context, step.concurrency * BACKLOG_FACTOR);
     const lastByKey = new Map<string | null, Promise<void>>();
 
-    const run = async (event: Event): Promise<unknown> => {
+    const run = async (event: Event): Promise<KeptValue> => {
+      const input = new KeptValue(event.value);
       await lastByKey.get(event.key);
-      return allTasks.runEagerly(() => callWithRetries(step, event, context));
+      return allTasks.runEagerly(() => callWithRetries(step, event, input, context));
     };
 
     return {
       onEvent(event) {
         const ended: Promise<void> = calls
-          .add(event, run(event), (value) => context.emit(remade(event, value)))
+          .add(event, run(event), (output) => context.emit(remade(event, output.get())))
           .then(() => {
             if (lastByKey.get(event.key) === ended) lastByKey.delete(event.key);
           });
@@ -54,8 +56,9 @@ export function mapAsync(step: AsyncStep): CreateOperator {
 async function callWithRetries(
   step: AsyncStep,
   event: Event,
+  input: KeptValue,
   context: OperatorContext,
-): Promise<unknown> {
+): Promise<KeptValue> {
   const { signal, calls } = context.task;
   const hasTimeout = step.timeoutMs !== undefined;
   const running: RunningCall = { call: 'mapAsync', origin: event.origin, hasTimeout };
@@ -64,7 +67,9 @@ async function callWithRetries(
     for (let attempt = 1; ; attempt++) {
       try {
         signal.throwIfAborted();
-        return await callOnce(step, event, attempt, signal);
+        // An attempt that has timed out may still run, and change its value.
+        const value = attempt > 1 && hasTimeout ? input.copy() : input.get();
+        return await callOnce(step, withKept(event, value), attempt, signal);
       } catch (error) {
         if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
         context.warn('a call failed, trying again', messageOf(error), error);
@@ -85,9 +90,9 @@ async function callOnce(
   event: Event,
   attempt: number,
   taskEnded: AbortSignal,
-): Promise<unknown> {
+): Promise<KeptValue> {
   const controller = new AbortController();
-  const outcome = deferred<unknown>();
+  const outcome = deferred<KeptValue>();
   const abort = (reason: Error): void => {
     outcome.reject(reason);
     controller.abort(reason);
@@ -101,10 +106,9 @@ async function callOnce(
     setTimeout(() => (expiry = setImmediate(abort, timeoutError(timeoutMs))), timeoutMs);
   try {
     const result = handler(event.value, new CallInfo(event, attempt, controller));
-    Promise.resolve(result).then(
-      (value) => outcome.resolve(value),
-      (error: Error) => outcome.reject(error),
-    );
+    Promise.resolve(result)
+      .then((value) => outcome.resolve(new KeptValue(value)))
+      .catch((error: Error) => outcome.reject(error));
     return await outcome.promise;
   } finally {
     clearTimeout(timer);

@@ -1,4 +1,5 @@
 /** An operator is one step of the topology in one task. */
+import { types } from 'node:util';
 import { readingOf } from '@relevo/client/internal';
 import type { DeadLetter, PreparedRecord, Readings } from '@relevo/client/internal';
 import type { RecordInfo, Windowed } from '../api.ts';
@@ -9,6 +10,7 @@ import type { KeyRange } from '../state/local-store.ts';
 import type { Store } from '../state/store.ts';
 import type { Timers } from '../state/timers.ts';
 import type { RunningCall } from '../task/running-calls.ts';
+import { isThenable } from '../values.ts';
 
 export interface Event<Key = string | null> extends RecordInfo<Key> {
   readonly value: unknown;
@@ -145,6 +147,10 @@ export const withValue = (
   read: readingOf(value) ? { ...read, value: readingOf(value) } : read,
 });
 
+/** Returns the event with a value from a `KeptValue`, which mostly is the one that it has. */
+export const withKept = (event: Event, value: unknown): Event =>
+  Object.is(value, event.value) ? event : withValue(event, value);
+
 /** Copies the event with a new value, and marks that value as computed by the user's code. */
 export function remade(event: Event, value: unknown): Event {
   const next = withValue(event, value);
@@ -163,10 +169,15 @@ export const result = (
 export const timeOf = (event: Event, context: OperatorContext): number =>
   Math.max(event.partitionTimeMs, context.watermarkMs);
 
-/** Throws if a user's function returned a promise, which would pass every filter and be written as `{}`. */
-export function synchronous<Result>(value: Result): Result {
-  if (!(value instanceof Promise)) return value;
-  value.catch(() => undefined);
+/** Throws if a user's function returned a promise. Other thenables pass, because a later `mapAsync` may await them. */
+export const synchronous = <Result>(value: Result): Result =>
+  value instanceof Promise ? settled(value) : value;
+
+/** Throws if a result that is used at once, such as that of a test, is a promise of any library or realm. */
+export function settled<Result>(value: Result): Result {
+  if (!isThenable(value)) return value;
+  // Ignore a rejection, because the error below is reported instead. Calling a library's `then` could start a query.
+  if (types.isPromise(value)) value.catch(() => undefined);
   throw new TypeError(
     'the function returned a promise; only mapAsync takes asynchronous functions',
   );

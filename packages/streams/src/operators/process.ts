@@ -10,6 +10,7 @@ import { invalid } from '@relevo/client/internal';
 import type { KeyedProcessor, KeyedStep } from '../api.ts';
 import { pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
+import { KeptValue } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import { checkedTime } from '../values.ts';
 import { NO_TIME, remade, result, synchronous } from './operator.ts';
@@ -20,6 +21,8 @@ type Step = KeyedStep<string, unknown, unknown>;
 
 /** Limits how many overdue timers fire before one record, since each could set another timer without end. */
 const OVERDUE_MAX = 10_000;
+const USED_TOO_LATE =
+  'the step is used after onRecord or onTimer has returned; to wait for something, put mapAsync before process';
 
 export const processLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix: ':', codec });
 
@@ -42,12 +45,20 @@ export const process =
     ): number | undefined => {
       const effects: (() => void)[] = [];
       let overdueMs = Infinity;
+      let hasReturned = false;
+      const defer = (effect: () => void): void => {
+        if (hasReturned) throw new TypeError(USED_TOO_LATE);
+        effects.push(effect);
+      };
       const step: Step = {
         key,
         timestamp: event.timestamp,
         headers: event.headers,
         state: unpack(codec, store.get(`:${key}`)),
-        emit: (value) => void effects.push(() => context.emit(remade(event, value))),
+        emit(value) {
+          const kept = new KeptValue(value);
+          defer(() => context.emit(remade(event, kept.get())));
+        },
         setTimer(time) {
           const timeMs = checkedTime('a timer', time);
           if (processor.onTimer === undefined)
@@ -56,7 +67,7 @@ export const process =
             throw invalid('a timer', `later than the one that fires (${firingMs})`, time);
           const entry = timerKey(timeMs, key);
           const isPast = task.settings.lateness === 'plain' && timeMs < event.partitionTimeMs;
-          effects.push(() =>
+          defer(() =>
             timers.set(
               entry,
               isPast ? Math.min(store.get<number>(entry) ?? Infinity, event.partitionTimeMs) : 0,
@@ -67,7 +78,7 @@ export const process =
           const timeMs = checkedTime('a timer', time);
           const entry = timerKey(timeMs, key);
           if (timeMs <= passedMs && store.has(entry)) overdueMs = Math.min(overdueMs, timeMs);
-          effects.push(() => store.set(entry, undefined));
+          defer(() => store.set(entry, undefined));
         },
       };
       try {
@@ -77,6 +88,8 @@ export const process =
       } catch (error) {
         context.failed(event, error);
         return undefined;
+      } finally {
+        hasReturned = true;
       }
       for (const effect of effects) effect();
       return undefined;
@@ -93,12 +106,14 @@ export const process =
         if (!context.hasKey(event)) return;
         const isCredible = !task.isEventAhead && event.timestamp <= task.wallMs;
         const passedMs = Math.min(event.timestamp, isCredible ? Infinity : event.partitionTimeMs);
+        const kept = processor.onTimer && new KeptValue(event.value);
         for (let fired = 0; ; fired++) {
+          const value = fired > 0 && kept ? kept.get() : event.value;
           const overdueMs = call(
             event.key,
             event,
             NO_TIME,
-            (step) => processor.onRecord(event.value, step),
+            (step) => processor.onRecord(value, step),
             fired < OVERDUE_MAX ? passedMs : NO_TIME,
           );
           if (overdueMs === undefined) return;

@@ -2,10 +2,11 @@
 import type { Topic } from '@relevo/client';
 import { encodeRecord, headerInputs } from '@relevo/client/internal';
 import type { RecordInfo, SinkOptions, WithoutSerializers } from '../api.ts';
+import { ownBytes } from '../copy.ts';
 import { fieldOf, outputOf } from '../output-format.ts';
 import { withKeyReading } from '../typed-topics.ts';
 import { checkedTime, isThenable } from '../values.ts';
-import { synchronous } from './operator.ts';
+import { settled } from './operator.ts';
 import type { CreateOperator, Event, EventHandler } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
 
@@ -15,23 +16,27 @@ export type TypedSinkOptions = WithoutSerializers<AnySinkOptions> & { readonly k
 const SERIALIZING_MAX = 64;
 
 export function sink(topic: string, options: AnySinkOptions): CreateOperator {
-  const { key: keys = { serialize: (key) => key }, value: values = { serialize: outputOf } } =
-    options;
-  const valueOf = ({ value }: Event): unknown =>
-    value === null || value === undefined ? null : values.serialize(value);
+  const { key: keys, value: values } = options;
+  const keyOf = ({ key }: Event): unknown =>
+    key === null || keys === undefined ? key : owned(keys.serialize(key));
+  const valueOf = ({ value }: Event): unknown => {
+    if (value === null || value === undefined) return null;
+    return values === undefined ? outputOf(value) : owned(values.serialize(value));
+  };
   return (context) => {
     const calls = new OrderedCalls(context, SERIALIZING_MAX);
-    const write = (event: Event, key: unknown, value: unknown): void =>
-      context.task.write(topic, fieldOf(key), fieldOf(value), recordOf(event, options));
+    const write = (record: Omit<RecordInfo, 'key'>, key: unknown, value: unknown): void =>
+      context.task.write(topic, fieldOf(key), fieldOf(value), record);
     return {
       onEvent(event) {
-        const key = event.key === null ? null : keys.serialize(event.key);
+        const record = recordOf(event, options);
+        const key = keyOf(event);
         const value = isThenable(key) ? key.then(() => valueOf(event)) : valueOf(event);
-        if (calls.isEmpty && !isThenable(value)) return write(event, key, value);
+        if (calls.isEmpty && !isThenable(value)) return write(record, key, value);
         const running = { call: 'serialize', origin: event.origin } as const;
         context.task.calls.add(running);
         void calls
-          .add(event, Promise.all([key, value]), (both) => write(event, ...both))
+          .add(event, Promise.all([key, value]), (both) => write(record, ...both))
           .then(() => context.task.calls.delete(running));
       },
     };
@@ -48,18 +53,22 @@ export const typedSink =
   ({ task }) => ({
     onEvent(event) {
       const { timestamp, headers } = recordOf(event, options);
-      const key = options.key ? synchronous(options.key(event.value, event)) : event.key;
+      const key = options.key ? settled(options.key(event.value, event)) : event.key;
       const read = withKeyReading(event, key, topic, keySources);
       const record = encodeRecord(topic, { key, value: event.value ?? null, headers }, read);
       task.write(
         topic.name,
-        record.key,
-        record.value,
+        ownBytes(record.key),
+        ownBytes(record.value),
         { timestamp, headers: record.headers },
         record,
       );
     },
   });
+
+/** Takes over what a serializer returns, now or through a promise. */
+const owned = (data: unknown): unknown =>
+  isThenable(data) ? Promise.resolve(data).then(ownBytes) : ownBytes(data);
 
 function recordOf(
   event: Event,
@@ -68,12 +77,12 @@ function recordOf(
   if (headers === undefined && timestamp === undefined) return event;
   return {
     timestamp: timestamp
-      ? checkedTime('a timestamp', synchronous(timestamp(event.value, event)))
+      ? checkedTime('a timestamp', settled(timestamp(event.value, event)))
       : event.timestamp,
     headers: headerInputs(
       typeof headers === 'function'
-        ? synchronous(headers(event.value, event))
+        ? settled(headers(event.value, event))
         : (headers ?? event.headers),
-    ),
+    ).map(([name, data]) => [name, ownBytes(data)]),
   };
 }

@@ -1,8 +1,9 @@
 import { packEvent, readingsIn, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
 import { derived, mapped } from '../constants.ts';
+import { KeptValue } from '../copy.ts';
 import { keyText } from '../values.ts';
-import { synchronous, withValue } from './operator.ts';
+import { settled, synchronous, withValue } from './operator.ts';
 import type { CreateOperator, EventHandler } from './operator.ts';
 
 export const pass: CreateOperator = (context) => ({ onEvent: (event) => context.emit(event) });
@@ -17,17 +18,27 @@ export const flatMap =
   (handler: EventHandler<Iterable<unknown>>): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const resultsOf = (value: unknown): unknown[] => [...synchronous(handler(value, event))];
+      const resultsOf = (value: unknown): unknown[] => itemsOf(settled(handler(value, event)));
       for (const [index, result] of resultsOf(event.value).entries())
         context.emit(derived(event, (value) => resultsOf(value)[index], result));
     },
   });
 
+/** Lists the items as they were when they were yielded, because a generator may change an item and yield it again. */
+function itemsOf(items: Iterable<unknown>): unknown[] {
+  if (Array.isArray(items)) return [...items];
+  return [...keepEach(items)].map((kept) => kept.get());
+}
+
+function* keepEach(items: Iterable<unknown>): Generator<KeptValue> {
+  for (const item of items) yield new KeptValue(item);
+}
+
 export const filter =
   (test: EventHandler): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      if (synchronous(test(event.value, event))) context.emit(event);
+      if (settled(test(event.value, event))) context.emit(event);
     },
   });
 
@@ -37,7 +48,7 @@ export const keyBy =
     onEvent(event) {
       const { value, timestamp, headers, partitionTimeMs, origin, read } = event;
       context.emit({
-        key: keyText(synchronous(handler(value, event))),
+        key: keyText(settled(handler(value, event))),
         value,
         timestamp,
         headers,
@@ -53,7 +64,7 @@ export const branch =
   (tests: readonly EventHandler[]): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const index = tests.findIndex((test) => synchronous(test(event.value, event)));
+      const index = tests.findIndex((test) => settled(test(event.value, event)));
       context.emitTo(index < 0 ? tests.length : index, event);
     },
   });

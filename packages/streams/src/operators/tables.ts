@@ -7,7 +7,7 @@ import type { Codec } from '../codec.ts';
 import { mapped } from '../constants.ts';
 import { keyText } from '../values.ts';
 import type { Aggregation, Combine } from './aggregation.ts';
-import { result, synchronous, withValue } from './operator.ts';
+import { result, settled, synchronous, withValue } from './operator.ts';
 import type { CreateOperator, EventHandler, OperatorContext, RowLayout } from './operator.ts';
 
 export type JoinKind = 'join' | 'leftJoin' | 'outerJoin';
@@ -100,7 +100,7 @@ export const globalJoin =
   (kind: JoinKind, table: string, keyOf: EventHandler, join: Combine): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const key = keyText(synchronous(keyOf(event.value, event)));
+      const key = keyText(settled(keyOf(event.value, event)));
       const row = key === null ? undefined : context.task.globalRow(table, key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')

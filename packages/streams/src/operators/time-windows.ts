@@ -5,10 +5,12 @@
 import type { Windowed } from '../api.ts';
 import { unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
+import { KeptValue } from '../copy.ts';
 import { closedKey, timerKey, timerName, timerTime } from '../state/timers.ts';
 import type { TimeWindows } from '../windows.ts';
+import { COUNT } from './aggregation.ts';
 import type { Aggregation } from './aggregation.ts';
-import { result, timeOf } from './operator.ts';
+import { result, timeOf, withKept } from './operator.ts';
 import type { CreateOperator, WindowLayout } from './operator.ts';
 
 /** A query for one key looks up each window in its time range. With more windows than this, it scans the store. */
@@ -19,6 +21,7 @@ export const timeWindows =
   (context) => {
     const { sizeMs, everyMs, graceMs, retentionMs, isFinal } = windows;
     const { codec } = aggregation;
+    const sharesValues = sizeMs > everyMs && aggregation !== COUNT;
     return {
       graceMs,
       retentionMs,
@@ -28,9 +31,11 @@ export const timeWindows =
         const closedMs = timeOf(event, context) - graceMs;
         const firstEnd = firstEndAfter(windows, Math.max(timestamp, closedMs));
         if (firstEnd > timestamp + sizeMs) context.late(event);
+        const kept = sharesValues ? new KeptValue(event.value) : undefined;
         for (let end = firstEnd; end <= timestamp + sizeMs; end += everyMs) {
           const entry = timerKey(end, key);
-          const sum = aggregation.add(context.store.get(entry), event);
+          const own = kept && end > firstEnd ? withKept(event, kept.get()) : event;
+          const sum = aggregation.add(context.store.get(entry), own);
           context.timers.set(entry, sum);
           if (!isFinal)
             context.emit(

@@ -13,6 +13,7 @@
 import { assert } from '@relevo/base/assert';
 import { pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
+import { KeptValue } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import type { JoinWindow } from '../windows.ts';
 import type { Combine } from './aggregation.ts';
@@ -77,6 +78,7 @@ export class WindowJoin implements Operator {
       isMarked ? [timestamp, timeMs, packed, 1] : [timestamp, timeMs, packed],
     );
     const other = 1 - side;
+    const kept = partners.length > 1 ? new KeptValue(value) : undefined;
     let isMatched = false;
     for (const [at, [itsTimestamp, itsTimeMs, itsValue, wasUnmatched]] of partners) {
       if (wasUnmatched) {
@@ -88,7 +90,7 @@ export class WindowJoin implements Operator {
         context.store.set(this.#unmatchedKey(other, at, key, itsTimestamp), undefined);
       }
       this.#emit(
-        result(key, value, Math.max(timestamp, itsTimestamp)),
+        result(key, kept ? kept.get() : value, Math.max(timestamp, itsTimestamp)),
         side,
         unpack(this.#codecs[other], itsValue),
       );

@@ -5,12 +5,11 @@
  * firing pauses when the task's output buffer is full, and resumes after the next checkpoint.
  */
 import { Buffer } from 'node:buffer';
-import { isDeepStrictEqual } from 'node:util';
 import { AssertionError, assert } from '@relevo/base/assert';
 import { unconverted } from '../codec.ts';
-import { copyOf } from '../copy.ts';
+import { KeptValue } from '../copy.ts';
 import { checkKeyOrder } from '../key-orders.ts';
-import { NO_TIME, withValue } from '../operators/operator.ts';
+import { NO_TIME, withKept } from '../operators/operator.ts';
 import type { Event, Operator, OperatorContext } from '../operators/operator.ts';
 import { outputOf } from '../output-format.ts';
 import type { Store } from '../state/store.ts';
@@ -195,12 +194,17 @@ export class StepNode implements OperatorContext {
     return this.step.store ?? this.step.label;
   }
 
-  /** Sends an event to each downstream operator. If one mutates the value, the rest get copies of the original. */
+  /**
+   * Sends an event to each downstream operator. If one mutates the value, or hands it to an
+   * asynchronous call, the rest get copies of the original.
+   */
   #fanOut(event: Event): void {
-    const original = copyOf(event.value);
+    const kept = new KeptValue(event.value);
+    const { eventsInFlight } = this.task;
     for (const [index, { node, side }] of this.#children.entries()) {
-      const isIntact = index === 0 || isDeepStrictEqual(event.value, original);
-      node.#receive(isIntact ? event : withValue(event, copyOf(original)), side);
+      const isInUse = this.task.eventsInFlight > eventsInFlight;
+      const value = index === 0 ? event.value : isInUse ? kept.copy() : kept.get();
+      node.#receive(withKept(event, value), side);
     }
   }
 

@@ -4,7 +4,7 @@ import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import { isSchemaPending, keyedPartition, withoutIds } from '@relevo/client/internal';
 import { PartitionDeserializer } from '../deserialization.ts';
-import { NO_TIME, result } from '../operators/operator.ts';
+import { NO_TIME, result, settled } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import { mistake, upstreamOf } from '../topology/graph.ts';
 import type { InputTopic } from '../topology/graph.ts';
@@ -276,7 +276,7 @@ export class TopicInput implements Input {
     const timestamp =
       extract && value === null
         ? NO_TIME
-        : checkedTime('a timestamp', extract ? extract(value) : origin.timestamp);
+        : checkedTime('a timestamp', extract ? settled(extract(value)) : origin.timestamp);
     return {
       key,
       value,

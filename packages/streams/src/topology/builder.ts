@@ -26,7 +26,7 @@ import { COUNT, aggregating, reducing } from '../operators/aggregation.ts';
 import type { Aggregation, AnyAggregator, Combine } from '../operators/aggregation.ts';
 import { mapAsync } from '../operators/map-async.ts';
 import type { AsyncHandler } from '../operators/map-async.ts';
-import { synchronous } from '../operators/operator.ts';
+import { settled } from '../operators/operator.ts';
 import type { EventHandler } from '../operators/operator.ts';
 import { process, processLayout } from '../operators/process.ts';
 import type { AnyProcessor } from '../operators/process.ts';
@@ -297,7 +297,7 @@ class TableBuilder extends Builder {
 
   filter(test: RowHandler): TableBuilder {
     callable('filter', test);
-    const keep: RowHandler = (value, row) => (synchronous(test(value, row)) ? value : undefined);
+    const keep: RowHandler = (value, row) => (settled(test(value, row)) ? value : undefined);
     return new TableBuilder(this.flow.unchanged('filter', mappedTable(keep)));
   }
 
