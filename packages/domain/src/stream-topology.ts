@@ -20,10 +20,17 @@ export function applicationState(groupState = 'Empty'): 'running' | 'rebalancing
 
 /**
  * Builds the prefix of a stream application instance's group member id. It embeds the instance's
- * address and topology version (`epoch`), so that tools can get them by describing the group.
+ * address, topology version (`epoch`) and revision, so that tools can get them by describing the group.
  */
-export const memberName = (storageId: string, address: string, epoch = 0): string =>
-  storageId + (epoch === 0 ? '' : `+topology.${epoch}`) + (address === '' ? '' : `(${address})`);
+export const memberName = (storageId: string, address: string, epoch = 0, revision = ''): string =>
+  storageId +
+  (epoch === 0 ? '' : `+topology.${epoch}`) +
+  (address === '' ? '' : `(${address})`) +
+  (revision === '' ? '' : `-steps.${revision}`);
+
+/** Returns the id of the member's revision, or an empty text if it runs a release that names none. */
+export const revisionIdOf = (memberId: string): string =>
+  /-steps\.([\da-f]{8})-[\w-]+$/.exec(memberId)?.[1] ?? '';
 
 export const topologyEpochOf = (memberId: string): number =>
   Number(/^[\da-f]{8}\+topology\.(\d{1,9})[(-]/.exec(memberId)?.[1] ?? 0);
@@ -48,6 +55,16 @@ export interface StoredTopology {
   readonly versions?: readonly TopologyVersion[];
   /** The names of the state stores in the application's first topology (epoch 0). */
   readonly firstStores?: readonly string[];
+  /** The most recent revisions. A release that knows none leaves them out when it starts. */
+  readonly revisions?: readonly Revision[];
+}
+
+/** The exact steps of a topology. Revisions that differ only in stateless steps belong to one version. */
+export interface Revision {
+  readonly id: string;
+  readonly steps: readonly StoredStep[];
+  /** Whether the repartition topics were found without events of this revision, and it has not started since. */
+  readonly isDrained?: boolean;
 }
 
 export interface TopologyVersion {
@@ -85,10 +102,16 @@ export interface StoredStore {
 export function parseTopology(json: string): StoredTopology | undefined {
   const areTexts = (...values: readonly unknown[]): boolean =>
     values.every((value) => typeof value === 'string');
+  const areSteps = (steps: readonly StoredStep[]): boolean =>
+    steps.every(
+      ({ label, inputs, reads = '', writes = '', store = '' }, index) =>
+        areTexts(label, reads, writes, store) &&
+        inputs.every((input) => Number.isInteger(input) && input >= 0 && input < index),
+    );
   try {
     const topology: StoredTopology = JSON.parse(json);
     const { version, id, steps, stores, internalTopics, topicIds = [], timelines = [] } = topology;
-    const { versions, firstStores = [] } = topology;
+    const { versions, firstStores = [], revisions = [] } = topology;
     const isValid =
       version === 1 &&
       areTexts(id) &&
@@ -106,11 +129,8 @@ export function parseTopology(json: string): StoredTopology | undefined {
           Number.isInteger(partitions) &&
           sources.every((topic) => areTexts(topic)),
       ) &&
-      steps.every(
-        ({ label, inputs, reads = '', writes = '', store = '' }, index) =>
-          areTexts(label, reads, writes, store) &&
-          inputs.every((input) => Number.isInteger(input) && input >= 0 && input < index),
-      );
+      areSteps(steps) &&
+      revisions.every((revision) => areTexts(revision.id) && areSteps(revision.steps));
     return isValid ? topology : undefined;
   } catch {
     return undefined;

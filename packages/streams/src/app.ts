@@ -24,7 +24,7 @@ import type {
   TableOptions,
   WithoutSerializers,
 } from './api.ts';
-import { asRefusal, deploy } from './instance/deployment.ts';
+import { deploy, reportRefusal } from './instance/deployment.ts';
 import type { Deployment } from './instance/deployment.ts';
 import { Instance } from './instance/instance.ts';
 import { Counters, register } from './metrics.ts';
@@ -173,7 +173,10 @@ export class StreamsApp {
     this.#unregister.push(register(registry, this, { application: this.id }));
   }
 
-  /** Commits what is processed, and hands the partitions over, within 30 s. */
+  /**
+   * Commits what is processed, and hands the partitions over, within 30 s. The only instance first
+   * takes up to 5 s to empty the repartition topics.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#closing.abort();
@@ -221,7 +224,8 @@ export class StreamsApp {
     } catch (error) {
       const failure = callError('the application failed', error);
       // A restart can mend the local storage, but not what the cluster refuses.
-      if (!signal.aborted && failure.code !== 'CLOSED') end(wait ? asRefusal(failure) : failure);
+      if (!signal.aborted && failure.code !== 'CLOSED')
+        end(wait ? reportRefusal(failure, this.id, relevo) : failure);
       throw error;
     } finally {
       end();

@@ -54,6 +54,8 @@ export interface StreamsOptions {
   readonly address?: string;
   /** Names of stores that earlier versions of the topology had, and that are not needed any more. */
   readonly retired?: readonly string[];
+  /** The input and output topics that this version replaces with others. Without them, it is taken for another service. */
+  readonly retiredTopics?: readonly string[];
 }
 
 export interface Settings extends Required<
@@ -67,6 +69,7 @@ export interface Settings extends Required<
     | 'stateDir'
     | 'address'
     | 'retired'
+    | 'retiredTopics'
     | 'lateness'
   >
 > {
@@ -94,6 +97,7 @@ const NAMES: NamesOf<StreamsOptions> = {
   timeJumpMax: true,
   address: true,
   retired: true,
+  retiredTopics: true,
 };
 
 export const isErrorPolicy = (policy: ErrorPolicy): boolean =>
@@ -136,5 +140,6 @@ export function settingsOf(options: StreamsOptions): Settings {
     lateness: oneOf('lateness', options.lateness ?? 'lenient', ['lenient', 'plain']),
     timeJumpMaxMs: msOf('timeJumpMax', options.timeJumpMax ?? '1h', 1_000),
     retired: list('retired', options.retired ?? []),
+    retiredTopics: list('retiredTopics', options.retiredTopics ?? []),
   };
 }

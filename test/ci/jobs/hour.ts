@@ -100,7 +100,7 @@ const REAL_CLUSTERS = [
     ],
     { covers: WITH_CONSOLE },
   ),
-  tests(
+  freshTests(
     'applications',
     [135, 1.5],
     'operations test/cluster/{streams,schemas/,connect/,clients/examples}',

@@ -9,6 +9,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Logger } from '@relevo/base/ports';
 import { RelevoError, callError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import { isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Admin } from '../admin.ts';
 import type { Gap } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
@@ -49,6 +50,8 @@ export interface TransactionalMemberOptions {
   /** The names of the partitions that move, but whose commit the library puts off. Brokers do not count them as stalled. */
   readonly uncommitted?: () => readonly string[];
   readonly onAssigned: () => void;
+  /** Called at a close without a failure, while the member still reads. The close waits for it until the signal is aborted. */
+  readonly beforeClose?: (signal: AbortSignal) => Promise<void>;
   /** Called when partitions are revoked. Their positions can be committed until it resolves; then others get them. */
   readonly onRevoked: () => Promise<void>;
   /** Called when the member has dropped out of the group, so other members may already own its partitions. */
@@ -67,6 +70,7 @@ const BUFFERS = {
   fetchBytes: 768 * 1024,
   backlogFetchBytes: 0,
 };
+const BEFORE_CLOSE_MS_MAX = 5_000;
 const UNWATCHED = { reject: (): void => undefined };
 
 export class TransactionalMember {
@@ -280,11 +284,27 @@ export class TransactionalMember {
   }
 
   async #close(error: RelevoError | undefined): Promise<void> {
+    const { beforeClose } = this.#options;
+    if (error === undefined && beforeClose !== undefined) await this.#finishWork(beforeClose);
     this.#partitions.stop();
     this.#partitions.end(error);
     await this.#assignments.end({ isAborted: false, isLoopBusy: false });
     await this.#transactor.close(0);
     this.#deps.onClosed(this, error);
     this.#options.onClosed(error);
+  }
+
+  /** Gives `work` at most half of the time for closing. The rest is for the last commit. */
+  async #finishWork(work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    const { ports, deadline } = this.#deps;
+    const timeoutMs = Math.min(BEFORE_CLOSE_MS_MAX, (deadline?.handlersMs ?? Infinity) / 2);
+    const over = new AbortController();
+    try {
+      if (!(await isDoneWithin(ports.timers, timeoutMs, work(over.signal), deadline?.near)))
+        this.logger.info('closing, although records wait between its steps', { timeoutMs });
+    } catch (error) {
+      this.logger.warn('could not finish the work before closing', { why: messageOf(error) });
+    }
+    over.abort();
   }
 }

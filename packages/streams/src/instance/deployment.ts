@@ -3,8 +3,8 @@ import type { ListedTopic, Relevo, RelevoError } from '@relevo/client';
 import { portsOf, readTopology, withProblem } from '@relevo/client/internal';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { decodeMessage } from '../task/repartition-format.ts';
-import { conflicts } from '../topology/compatibility.ts';
+import { conflicts, copyConflict } from '../topology/compatibility.ts';
+import { storeCrossings } from '../topology/crossings.ts';
 import { inputTopicsOf, mistake } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
 import { Plan } from '../topology/plan.ts';
@@ -12,6 +12,8 @@ import { abandonedTopics, knownVersion, successor } from '../topology/versions.t
 import { configOf, deployedTopic, topicProblem, topicWarnings } from './topic-settings.ts';
 import type { DeployedTopic } from './topic-settings.ts';
 import { historyProblems, leftBehindProblems } from './history.ts';
+import { admitRevision, areSameRevisions } from './revisions.ts';
+import { groupOf, hasUnreadEvents } from './unread-events.ts';
 
 export interface Deployment {
   readonly plan: Plan;
@@ -27,9 +29,12 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   const existing = await listTopics(relevo);
   const plan = new Plan(graph, (topic) => existing.get(topic)?.partitions);
   const previous = existing.has(graph.topologyTopic) ? await readTopology(relevo, id) : undefined;
-  if (previous !== undefined) refuse(id, await problemsOf(plan, previous, existing, relevo));
-  else refuse(id, await leftBehindProblems(plan, relevo.admin));
   const described = plan.describe();
+  if (previous !== undefined) {
+    refuseCopy(graph, previous, described);
+    refuse(id, await problemsOf(plan, previous, existing, relevo));
+  } else refuse(id, await leftBehindProblems(plan, relevo.admin));
+  const revisions = await admitRevision(previous, described, relevo);
   const internalTopics = [...described.internalTopics];
   if (described.stores.length > 0) internalTopics.push(graph.inputsTopic);
   const names = [
@@ -46,7 +51,7 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
   const timelines = [...new Set(names)].map(
     (topic) => [topic, topics.get(topic)?.timelineId ?? ''] as const,
   );
-  const next = { ...described, internalTopics, topicIds, timelines };
+  const next = { ...described, internalTopics, topicIds, timelines, revisions };
   const topology = successor(previous ?? next, next);
   // Do not overwrite the topology that a newer version of the application has saved. If this is a
   // rollback, `takeOver` overwrites it later, once this instance is assigned partitions.
@@ -60,11 +65,15 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
 export async function takeOver(
   { plan, topology, previous }: Deployment,
   relevo: Relevo,
+  ownId: string,
 ): Promise<void> {
   const { id, epoch = 0 } = topology;
   const stored = await readTopology(relevo, id);
-  if (stored === undefined || (stored.versions?.length ?? 1) === 1) return;
-  const { members } = await relevo.admin.describeGroup(id);
+  if (stored === undefined) return;
+  // Check again what `deploy` has checked, because another topology may have started at the same time.
+  refuseCopy(plan.graph, stored, topology);
+  const hasVersions = (stored.versions?.length ?? 1) > 1;
+  const members = hasVersions ? (await relevo.admin.describeGroup(id)).members : [];
   if (members.some(({ memberId }) => topologyEpochOf(memberId) > epoch)) return;
   if (
     members.some(({ memberId, target }) => target.length > 0 && topologyEpochOf(memberId) < epoch)
@@ -73,16 +82,32 @@ export async function takeOver(
       `instances of "${id}" with other stores or topics are running, and the brokers are too old to take their partitions away; stop those instances first, or upgrade the brokers`,
     );
   }
-  const replaced = stored.epoch === epoch ? (previous ?? stored) : stored;
-  const existing = await listTopics(relevo);
-  const abandoned = abandonedTopics(replaced, topology).filter((topic) => existing.has(topic));
-  refuse(id, await unreadProblems(plan.graph, abandoned, relevo));
-  if (stored.epoch !== epoch) await store(relevo, plan.graph, successor(stored, topology));
+  if (hasVersions) {
+    const replaced = stored.epoch === epoch ? (previous ?? stored) : stored;
+    const existing = await listTopics(relevo);
+    const abandoned = abandonedTopics(replaced, topology).filter((topic) => existing.has(topic));
+    refuse(id, await unreadProblems(plan.graph, abandoned, relevo));
+  }
+  const revisions = await admitRevision(stored, topology, relevo, ownId);
+  if ((stored.epoch ?? 0) !== epoch)
+    await store(relevo, plan.graph, successor(stored, { ...topology, revisions }));
+  else if (!areSameRevisions(revisions, stored.revisions))
+    await store(relevo, plan.graph, { ...stored, revisions });
 }
 
-/** Makes `health()` report this error as a refusal, which a restart would only meet again. Its text must quote no record. */
-export const asRefusal = (error: RelevoError): RelevoError =>
-  withProblem(error, { cause: 'refused', message: error.message });
+/** Logs a refusal, which a restart would only meet again, and marks it as one for `health()`. Its text must quote no record. */
+export function reportRefusal(error: RelevoError, group: string, relevo: Relevo): RelevoError {
+  portsOf(relevo).logger.error('the application is refused', { group, why: error.message });
+  return withProblem(error, { cause: 'refused', message: error.message });
+}
+
+/** Refuses what may be another service. The message offers no reset, which would delete the state of the first. */
+function refuseCopy({ settings }: Graph, stored: StoredTopology, next: StoredTopology): void {
+  const conflict = knownVersion(stored, next)
+    ? undefined
+    : copyConflict(stored, next, settings.retiredTopics);
+  if (conflict !== undefined) throw mistake(`the id "${settings.id}" is taken: ${conflict}`);
+}
 
 function refuse(id: string, problems: readonly string[]): void {
   if (problems.length === 0) return;
@@ -156,6 +181,7 @@ async function problemsOf(
   // Skip the compatibility check when rolling back to a topology that has run before.
   const isKnown = knownVersion(stored, next) !== undefined;
   const problems = isKnown ? [] : conflicts(stored, next, plan.graph.settings.retired);
+  problems.push(...storeCrossings(stored, next));
   // If internal topics are missing, list again: another instance may have just created them.
   const present = stored.internalTopics.every((topic) => existing.has(topic))
     ? existing
@@ -191,25 +217,12 @@ async function unreadProblems(
     const name = topic.slice(id.length + 1, topic.lastIndexOf('.'));
     const isRetired =
       retired.includes(name) || retired.includes(name.replace(/-(left|right)$/, ''));
-    if (isRetired || !(await hasUnreadEvents(relevo, id, topic))) continue;
+    if (isRetired) continue;
+    const ends = await relevo.admin.listOffsets({ topic });
+    if (!(await hasUnreadEvents(relevo, await groupOf(relevo.admin, id), topic, ends))) continue;
     problems.push(
       `"${topic}" is not read any more, but has records: run the old topology until it has no lag, or give them up with retired: ['${name}']`,
     );
   }
   return problems;
-}
-
-async function hasUnreadEvents(relevo: Relevo, group: string, topic: string): Promise<boolean> {
-  const ends = (await relevo.admin.listOffsets({ topic })).filter(({ offset }) => offset > 0);
-  if (ends.length === 0) return false;
-  const committed = (await relevo.admin.describeGroup(group)).partitions.filter(
-    (each) => each.topic === topic,
-  );
-  const partitions = ends.map(({ partition, offset: until }) => {
-    const offset = committed.find((each) => each.partition === partition)?.offset ?? 0;
-    return { topic, partition, until, from: { offset } };
-  });
-  for await (const { value } of relevo.consumer({ partitions }))
-    if (decodeMessage(String(value))?.kind !== 'announcement') return true;
-  return false;
 }

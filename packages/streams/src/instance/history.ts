@@ -3,13 +3,13 @@
  * offsets, changelogs and outputs are committed together, so they are still consistent if all those
  * topics were cut off at the same moment.
  */
-import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedTopic } from '@relevo/client';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { forksSince, idsOf } from '@relevo/domain/timeline';
 import { inputTopicsOf } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
 import type { Plan } from '../topology/plan.ts';
+import { groupOf } from './unread-events.ts';
 
 /** Returns error messages if the application's topics were recreated, or failed over or restored inconsistently. */
 export function historyProblems(
@@ -51,11 +51,9 @@ export async function leftBehindProblems(plan: Plan, admin: Admin): Promise<stri
     [...inputTopicsOf(plan.graph.steps)].map((topic) => admin.describeTopic(topic)),
   );
   if (inputs.every((input) => idsOf(input).length === 1)) return [];
-  const group = await admin.describeGroup(id).catch((error: unknown) => {
-    if (!(error instanceof RelevoError) || error.code !== 'GROUP_ID_NOT_FOUND') throw error;
-  });
+  const group = await groupOf(admin, id);
   // Offsets without our JSON metadata were set by a tool or Kafka Streams, so no state is missing.
-  if (!group?.partitions.some(({ metadata }) => metadata?.startsWith('{'))) return [];
+  if (!group.partitions.some(({ metadata }) => metadata?.startsWith('{'))) return [];
   // Look for the topology topic again, because another instance may just have created it.
   if ((await admin.listTopics()).some(({ topic }) => topic === plan.graph.topologyTopic)) return [];
   return [

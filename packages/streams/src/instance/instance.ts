@@ -2,7 +2,7 @@
  * One running instance of an application. Its tasks take turns on the event loop. Their results are
  * committed in one shared transaction while processing continues, and then written to local stores.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { assert } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -27,18 +27,20 @@ import type { GlobalStore } from '../state/global-store.ts';
 import type { LocalStore, Storage } from '../state/local-store.ts';
 import { DEFAULT_LIMITS } from '../task/task-state.ts';
 import type { TaskHost, TopicLimits } from '../task/task-state.ts';
-import type { Task } from '../task/task.ts';
 import { mistake } from '../topology/graph.ts';
 import type { Plan, Stage } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
 import { Continuity } from './continuity.ts';
-import { asRefusal, takeOver } from './deployment.ts';
+import { reportRefusal, takeOver } from './deployment.ts';
 import type { Deployment } from './deployment.ts';
+import { drainRepartitionTopics } from './drain.ts';
 import { GlobalReader } from './global-reader.ts';
 import { Restorer } from './restorer.ts';
+import { revisionOf } from './revisions.ts';
 import { StandstillWatch } from './standstill.ts';
 import { SupersessionWatch } from './supersession.ts';
 import { purgeRepartitionTopics, watchQuietPartitions } from './upkeep.ts';
+import type { UpkeepDeps } from './upkeep.ts';
 
 /** How long tasks run before they yield the event loop to heartbeats and commits. */
 const TURN_MS = 10;
@@ -96,7 +98,7 @@ export class Instance implements TaskHost, StoreHost {
     this.#member = memberFactoryOf(relevo)({
       group: id,
       // With a stable name, a restarted instance gets the partitions whose state it has on disk.
-      name: memberName(storage.id, address, topology.epoch),
+      name: memberName(storage.id, address, topology.epoch, revisionOf(topology).id),
       topics: new Map(
         sources.map((source) => [
           source.topic,
@@ -110,6 +112,7 @@ export class Instance implements TaskHost, StoreHost {
         void this.#takeOver();
         this.#openTasks();
       },
+      beforeClose: (signal) => this.#drain(signal),
       onRevoked: () => this.#finishRevoked(),
       onLost: () => this.#end([...this.#assigned]),
       onData: () => this.wake(),
@@ -142,14 +145,7 @@ export class Instance implements TaskHost, StoreHost {
       () => (this.#hasJoined = true),
       () => undefined,
     );
-    const tasks = (): Task[] => [...this.#assigned].flatMap(({ task }) => task ?? []);
-    const deps = {
-      plan: this.plan,
-      admin: this.#relevo.admin,
-      member: this.#member,
-      signal,
-      tasks,
-    };
+    const deps = this.#upkeepDeps(signal);
     watchQuietPartitions(deps);
     purgeRepartitionTopics(deps);
     this.#supersession = new SupersessionWatch(deps);
@@ -209,6 +205,16 @@ export class Instance implements TaskHost, StoreHost {
       { restoreRemaining: this.#restorer.remaining, lag, times },
       this.#counters,
     );
+  }
+
+  #upkeepDeps(signal: AbortSignal): UpkeepDeps {
+    return {
+      plan: this.plan,
+      admin: this.#relevo.admin,
+      member: this.#member,
+      signal,
+      tasks: () => [...this.#assigned].flatMap(({ task }) => task ?? []),
+    };
   }
 
   #activity(): Activity {
@@ -311,6 +317,17 @@ export class Instance implements TaskHost, StoreHost {
     }
   }
 
+  #drain(signal: AbortSignal): Promise<void> {
+    const commit = async (): Promise<void> => {
+      await this.#committing;
+      this.#due.resolve();
+      // Let the loop in `run` begin the commit.
+      await nextTurn();
+      await this.#committing;
+    };
+    return drainRepartitionTopics({ ...this.#upkeepDeps(signal), commit });
+  }
+
   async #commit(): Promise<void> {
     // A closing instance writes no watermarks to repartition topics: unread, they would show as
     // lag.
@@ -366,7 +383,7 @@ export class Instance implements TaskHost, StoreHost {
     this.#takeOversRunning++;
     try {
       await untilAvailable(this.#relevo, { signal }, () =>
-        takeOver(this.#deployment, this.#relevo),
+        takeOver(this.#deployment, this.#relevo, this.#member.id),
       );
     } catch (error) {
       // Ignore the error if the instance has no partitions any more, as when it is closing.
@@ -463,8 +480,11 @@ export class Instance implements TaskHost, StoreHost {
   }
 
   #fail(error: unknown): void {
-    this.#failure ??= callError('the application failed', error);
-    if (this.#failure.code === 'INVALID_ARGUMENT') asRefusal(this.#failure);
+    if (this.#failure === undefined) {
+      this.#failure = callError('the application failed', error);
+      if (this.#failure.code === 'INVALID_ARGUMENT')
+        reportRefusal(this.#failure, this.plan.graph.settings.id, this.#relevo);
+    }
     void this.#member.close(this.#failure);
     this.#end([...this.#assigned]);
   }

@@ -61,13 +61,16 @@ export class Announcer {
     this.#renewalMs = renewalIntervalMs(node.task, stage.partitions, reader.partitions);
   }
 
-  /** Writes the task's watermark to all partitions, if due. `isLeaving` says that the task is being revoked. */
-  announce(isLeaving: boolean): void {
+  /**
+   * Writes the task's watermark to all partitions, if due. `isLeaving` says that the task is being
+   * revoked, and `heldMs` is the time of the next record if a closing task holds it back.
+   */
+  announce(isLeaving: boolean, heldMs: number): void {
     const { task, watermarkMs } = this.#node;
     const reachedMs =
       isLeaving || task.stepsBehind > 0
         ? NO_TIME
-        : Math.min(...this.#inputs.map((input) => input.reachedMs));
+        : Math.max(heldMs, Math.min(...this.#inputs.map((input) => input.reachedMs)));
     const isCaughtUp = reachedMs === Infinity;
     const message = encodeAnnouncement(
       task.partition,

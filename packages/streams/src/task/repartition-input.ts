@@ -62,6 +62,10 @@ export class RepartitionInput implements Input {
     return this.#queues.offset;
   }
 
+  get newestMs(): number {
+    return this.#queues.newestMs;
+  }
+
   get metadata(): string {
     return encodeWriters(this.#timeMs, this.offset, this.#queues.writers);
   }

@@ -77,6 +77,8 @@ export class TaskState implements TaskContext, StoreOwner {
   bytes = 0;
   isEventAhead = false;
   eventsInFlight = 0;
+  /** How many events the task has written to repartition topics. */
+  eventsRepartitioned = 0;
   /** Whether a checkpoint is waiting for the events in flight. */
   isDraining = false;
   /** The number of operators that still have due timers to fire. */
@@ -199,6 +201,7 @@ export class TaskState implements TaskContext, StoreOwner {
     );
     this.records.push(this.spans?.traced(record) ?? record);
     this.bytes += sizeOf(record, lengthOf);
+    this.eventsRepartitioned++;
   }
 
   internalRecord(

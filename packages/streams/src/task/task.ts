@@ -47,6 +47,8 @@ export class Task {
   readonly state: TaskState;
   /** The task's inputs. Tables come first, so that their updates are processed before events with the same time. */
   readonly inputs: Input[] = [];
+  /** Records of input topics with a later time than this are not taken. It is set while the instance closes. */
+  holdAfterMs: number = Infinity;
   readonly #plan: Plan;
   readonly #nodes = new Map<Step, StepNode>();
   readonly #stores = new Map<string, Store>();
@@ -59,6 +61,8 @@ export class Task {
   readonly #mayOvertake: boolean;
   #checkpointed: string;
   #lastTaken: Input | undefined;
+  /** The time of the last record that `holdAfterMs` has held back. No input had an older one. */
+  #heldMs = NO_TIME;
 
   constructor(plan: Plan, parts: TaskParts, host: TaskHost) {
     this.#plan = plan;
@@ -108,7 +112,7 @@ export class Task {
   /** Announces the task's progress to the readers of its repartition topics, if due. Call it before `checkpoint`. */
   announce({ isLeaving }: { readonly isLeaving: boolean }): void {
     if (this.state.eventsInFlight > 0) return;
-    for (const announcer of this.#announcers) announcer.announce(isLeaving);
+    for (const announcer of this.#announcers) announcer.announce(isLeaving, this.#heldMs);
   }
 
   /**
@@ -186,6 +190,10 @@ export class Task {
       for (const input of empty) if (input.mayBring(oldestMs)) return this.#wait();
     if (this.#delaysRows && hasOnlyRows && Math.abs(state.wallMs - oldestMs) < SETTLE_MS)
       return this.#wait();
+    if (oldestMs > this.holdAfterMs && oldest instanceof TopicInput) {
+      this.#heldMs = oldestMs;
+      return this.#wait();
+    }
     // Advance the other inputs first, so that timers fire in time order with all events.
     for (const input of inputs) if (input !== oldest) input.advanceTime(oldestMs);
     // Before switching to another input, wait for running async calls. Otherwise their events could

@@ -57,6 +57,8 @@ export class WriterQueues {
   readonly writers: Writer[];
   /** The partition's end offset when reading last reached it, or -1 if a newer record has been read since. */
   endOffset = -1;
+  /** The highest time by which an event that was read is ordered. */
+  newestMs: number = NO_TIME;
   readonly #source: RecordSource;
   readonly #task: TaskState;
   #endAtStart: number | undefined;
@@ -161,6 +163,7 @@ export class WriterQueues {
       const limitMs = message.isAhead ? message.partitionTimeMs : record.timestamp;
       orderMs = Math.max(message.watermarkMs, Math.min(message.timestamp, limitMs));
       writer.watermarkMs = Math.max(writer.watermarkMs, message.watermarkMs);
+      if (orderMs > this.newestMs) this.newestMs = orderMs;
     }
     writer.queue.push({ offset: record.offset, orderMs, bytes, key, headers, text, message });
     writer.bytes += bytes;

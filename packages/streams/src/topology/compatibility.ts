@@ -22,6 +22,36 @@ export function conflicts(
   return [...gone, ...changed];
 }
 
+/**
+ * Returns a message if `next` has other inputs or outputs in place of the stored ones. It may then
+ * be a copy of the application, which would take its partitions and its offsets.
+ */
+export function copyConflict(
+  stored: StoredTopology,
+  next: StoredTopology,
+  retiredTopics: readonly string[],
+): string | undefined {
+  const replaced = (['reads', 'writes'] as const).flatMap((use) => {
+    const [old, now] = [externalTopics(stored, use), externalTopics(next, use)];
+    const isPartOfOld = now.length > 0 && now.every((topic) => old.includes(topic));
+    return isPartOfOld
+      ? []
+      : old.filter((topic) => !now.includes(topic) && !retiredTopics.includes(topic));
+  });
+  if (replaced.length === 0) return undefined;
+  const names = [...new Set(replaced)].map((topic) => `'${topic}'`).join(', ');
+  return `the application with this id uses ${names}, and this one has other topics: if it is another service, give it its own id. If it replaces that application, add retiredTopics: [${names}]`;
+}
+
+/** The input or output topics, without internal topics and those for late records. */
+const externalTopics = (
+  { steps, internalTopics }: StoredTopology,
+  use: 'reads' | 'writes',
+): string[] =>
+  steps
+    .flatMap((step) => (step.store === undefined && step[use]) || [])
+    .filter((topic) => !internalTopics.includes(topic));
+
 function changeConflict(
   old: StoredStore,
   { name, kind, partitions, origin }: StoredStore,

@@ -1,0 +1,126 @@
+/**
+ * Keeps apart topologies that must not share a repartition topic (see `crossings.ts`).
+ *
+ * A revision is a topology's exact list of steps. Its id is part of each instance's member id, and
+ * the stored topology lists the recent revisions. A new revision is admitted once those that it
+ * crosses have neither instances nor unread events. They are then marked as drained, because the
+ * events that wait from then on are not theirs.
+ */
+import { createHash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Relevo } from '@relevo/client';
+import { revisionIdOf } from '@relevo/domain/stream-topology';
+import type { Revision, StoredTopology } from '@relevo/domain/stream-topology';
+import { crossings } from '../topology/crossings.ts';
+import type { Crossing } from '../topology/crossings.ts';
+import { mistake } from '../topology/graph.ts';
+import { groupOf, hasUnreadEvents } from './unread-events.ts';
+import type { Ends, GroupState } from './unread-events.ts';
+
+const REVISIONS_MAX = 10;
+/** The older revisions are forgotten if their JSON is longer than this, so that the topology fits in a record. */
+const REVISIONS_LENGTH_MAX = 400_000;
+/** How long to wait for running instances to read the waiting events, or for a killed instance to leave the group. */
+const PATIENCE_MS = 5_000;
+const POLL_MS = 200;
+
+type Crossed = Crossing & { readonly revision: Revision };
+
+export const revisionOf = ({ steps }: StoredTopology): Revision => ({
+  id: createHash('sha256').update(JSON.stringify(steps)).digest('hex').slice(0, 8),
+  steps,
+});
+
+/**
+ * Returns the revisions to store with `next`, or throws if it would mix with one of them.
+ * `memberId` is given once the instance has joined the group.
+ */
+export async function admitRevision(
+  stored: StoredTopology | undefined,
+  next: StoredTopology,
+  relevo: Relevo,
+  memberId?: string,
+): Promise<Revision[]> {
+  const own = revisionOf(next);
+  if (stored === undefined) return [own];
+  // An older release stores no revisions, and its member ids name none.
+  const { revisions = [{ id: '', steps: stored.steps }] } = stored;
+  const others = revisions.filter(({ id }) => id !== own.id);
+  const crossed = others.flatMap((revision) =>
+    crossings(revision.steps, own.steps).map((crossing) => ({ ...crossing, revision })),
+  );
+  if (crossed.length > 0) await untilApart(next.id, crossed, relevo, memberId);
+  const marked = others.map((revision) =>
+    crossed.some((each) => each.revision === revision)
+      ? { ...revision, isDrained: true }
+      : revision,
+  );
+  const admitted = [own, ...marked].slice(0, REVISIONS_MAX);
+  while (admitted.length > 1 && JSON.stringify(admitted).length > REVISIONS_LENGTH_MAX)
+    admitted.pop();
+  return admitted;
+}
+
+/** Whether two lists differ at most in their order. */
+export const areSameRevisions = (a: readonly Revision[], b: readonly Revision[] = []): boolean =>
+  a.length === b.length &&
+  a.every(({ id, isDrained }) =>
+    b.some((other) => other.id === id && other.isDrained === isDrained),
+  );
+
+async function untilApart(
+  id: string,
+  crossed: readonly Crossed[],
+  relevo: Relevo,
+  memberId: string | undefined,
+): Promise<void> {
+  const refusal = ({ what }: Crossed, why: string): Error =>
+    mistake(
+      `the topology of "${id}" cannot start yet: ${what}, so records would pass some steps of the old topology and some of the new one; ${why}`,
+    );
+  // The ends are listed once, when the old instances are gone. Later events are of other revisions.
+  const ends = new Map<string, Ends>();
+  const firstUnread = async (group: GroupState): Promise<Crossed | undefined> => {
+    for (const each of crossed.filter(({ revision }) => !revision.isDrained)) {
+      const { topic } = each;
+      const until = ends.get(topic) ?? (await relevo.admin.listOffsets({ topic }));
+      ends.set(topic, until);
+      if (await hasUnreadEvents(relevo, group, topic, until)) return each;
+    }
+    return undefined;
+  };
+  for (let waitedMs = 0; ; waitedMs += POLL_MS) {
+    const group = await groupOf(relevo.admin, id);
+    const isLastTry = waitedMs >= PATIENCE_MS;
+    const rivals = rivalsOf(group, memberId).flatMap((member) => {
+      const crossing = crossed.find(
+        ({ revision }) => revision.id === revisionIdOf(member.memberId),
+      );
+      return crossing ? { crossing, isDisconnected: member.isDisconnected } : [];
+    });
+    const rival = rivals.find(({ isDisconnected }) => isLastTry || !isDisconnected);
+    if (rival !== undefined)
+      throw refusal(
+        rival.crossing,
+        'old instances run: stop them one after the other, and then start this one',
+      );
+    if (rivals.length === 0) {
+      const unread = await firstUnread(group);
+      if (unread === undefined) return;
+      if (isLastTry || group.members.length === 0)
+        throw refusal(
+          unread,
+          'records wait in that topic: run one instance of the old topology until it has no lag, close it, and then start this one',
+        );
+    }
+    await sleep(POLL_MS);
+  }
+}
+
+/** The members to which this instance must yield. One that has joined later yields itself, unless it runs an older release. */
+function rivalsOf({ members }: GroupState, ownId: string | undefined): GroupState['members'] {
+  const { joinedMs: ownMs = Infinity } = members.find(({ memberId }) => memberId === ownId) ?? {};
+  return members.filter(
+    ({ memberId, joinedMs }) => joinedMs <= ownMs || revisionIdOf(memberId) === '',
+  );
+}
