@@ -63,8 +63,8 @@ export interface StoredTopology {
 export interface Revision {
   readonly id: string;
   readonly steps: readonly StoredStep[];
-  /** Whether the repartition topics were found without events of this revision, and it has not started since. */
-  readonly isDrained?: boolean;
+  /** The repartition topics that were found without events of this revision since it last started. */
+  readonly drained: readonly string[];
 }
 
 export interface TopologyVersion {
@@ -130,7 +130,9 @@ export function parseTopology(json: string): StoredTopology | undefined {
           sources.every((topic) => areTexts(topic)),
       ) &&
       areSteps(steps) &&
-      revisions.every((revision) => areTexts(revision.id) && areSteps(revision.steps));
+      revisions.every(
+        (each) => Array.isArray(each.drained) && areTexts(each.id) && areSteps(each.steps),
+      );
     return isValid ? topology : undefined;
   } catch {
     return undefined;

@@ -116,6 +116,22 @@ test.each([
   expect(values(await run(build, [{ n: 1 }]))).toEqual([{ n: 1 }]);
 });
 
+test('a branch gets the value that an earlier one has changed as it was', async () => {
+  const build = (input) => {
+    const bytes = input.map((n) => ({ bytes: Buffer.from([n]) }));
+    bytes.map((value) => value.bytes.fill(0));
+    return bytes.map((value) => value.bytes[0]);
+  };
+  expect(await outputs(build, [7])).toEqual([7]);
+});
+
+test('keys do not share an initial value', async () => {
+  const counts = new Uint32Array(1);
+  const add = (sum) => sum.fill(sum[0] + 1);
+  const build = (input) => input.groupByKey().aggregate('a', { initial: () => counts, add });
+  expect(await outputs(build, [1, 1])).toEqual([[1], [1]]);
+});
+
 test('a generator may yield one object again and again', async () => {
   function* twice(value) {
     yield value;

@@ -158,6 +158,24 @@ test('a step that crosses a store of records is refused', async () => {
   await expect(start(id, moved('prices'))).rejects.toThrow(/"map" has moved.*store "prices"/);
 });
 
+test('a rolling deploy may add steps before a repartition topic, and keeps the state', async () => {
+  const id = 'added';
+  await create(id);
+  const counting = (before) => (app) => before(app.stream(id)).groupBy(String).count('n');
+  const hasCounted = (app, count) =>
+    until(`${count} records`, async () => (await app.store('n').get('100')) === count);
+  const old = await start(id, counting(same));
+  await write(id, 10);
+  await hasCounted(old, 10);
+  const next = await start(
+    id,
+    counting((stream) => stream.filter(Boolean).map(same)),
+  );
+  await write(id, 10);
+  await old.close();
+  await hasCounted(next, 20);
+});
+
 describe.concurrent('a copied service with the same id', () => {
   const copying = (from, to) => (app, id) => app.stream(id + from).to(id + to);
 

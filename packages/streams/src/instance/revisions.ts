@@ -3,8 +3,8 @@
  *
  * A revision is a topology's exact list of steps. Its id is part of each instance's member id, and
  * the stored topology lists the recent revisions. A new revision is admitted once those that it
- * crosses have neither instances nor unread events. They are then marked as drained, because the
- * events that wait from then on are not theirs.
+ * crosses have neither instances nor unread events. The topics are then marked as drained of
+ * them, because the events that wait there from then on are not theirs.
  */
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -29,6 +29,7 @@ type Crossed = Crossing & { readonly revision: Revision };
 export const revisionOf = ({ steps }: StoredTopology): Revision => ({
   id: createHash('sha256').update(JSON.stringify(steps)).digest('hex').slice(0, 8),
   steps,
+  drained: [],
 });
 
 /**
@@ -44,17 +45,16 @@ export async function admitRevision(
   const own = revisionOf(next);
   if (stored === undefined) return [own];
   // An older release stores no revisions, and its member ids name none.
-  const { revisions = [{ id: '', steps: stored.steps }] } = stored;
+  const { revisions = [{ id: '', steps: stored.steps, drained: [] }] } = stored;
   const others = revisions.filter(({ id }) => id !== own.id);
   const crossed = others.flatMap((revision) =>
     crossings(revision.steps, own.steps).map((crossing) => ({ ...crossing, revision })),
   );
   if (crossed.length > 0) await untilApart(next.id, crossed, relevo, memberId);
-  const marked = others.map((revision) =>
-    crossed.some((each) => each.revision === revision)
-      ? { ...revision, isDrained: true }
-      : revision,
-  );
+  const marked = others.map((revision) => {
+    const topics = crossed.filter((each) => each.revision === revision).map(({ topic }) => topic);
+    return { ...revision, drained: [...new Set([...revision.drained, ...topics])] };
+  });
   const admitted = [own, ...marked].slice(0, REVISIONS_MAX);
   while (admitted.length > 1 && JSON.stringify(admitted).length > REVISIONS_LENGTH_MAX)
     admitted.pop();
@@ -64,9 +64,10 @@ export async function admitRevision(
 /** Whether two lists differ at most in their order. */
 export const areSameRevisions = (a: readonly Revision[], b: readonly Revision[] = []): boolean =>
   a.length === b.length &&
-  a.every(({ id, isDrained }) =>
-    b.some((other) => other.id === id && other.isDrained === isDrained),
-  );
+  a.every((revision) => b.some((other) => isSameRevision(revision, other)));
+
+const isSameRevision = (a: Revision, b: Revision): boolean =>
+  a.id === b.id && a.drained.length === b.drained.length;
 
 async function untilApart(
   id: string,
@@ -81,7 +82,7 @@ async function untilApart(
   // The ends are listed once, when the old instances are gone. Later events are of other revisions.
   const ends = new Map<string, Ends>();
   const firstUnread = async (group: GroupState): Promise<Crossed | undefined> => {
-    for (const each of crossed.filter(({ revision }) => !revision.isDrained)) {
+    for (const each of crossed.filter(({ revision, topic }) => !revision.drained.includes(topic))) {
       const { topic } = each;
       const until = ends.get(topic) ?? (await relevo.admin.listOffsets({ topic }));
       ends.set(topic, until);

@@ -40,7 +40,7 @@ export function copyConflict(
   });
   if (replaced.length === 0) return undefined;
   const names = [...new Set(replaced)].map((topic) => `'${topic}'`).join(', ');
-  return `the application with this id uses ${names}, and this one has other topics: if it is another service, give it its own id. If it replaces that application, add retiredTopics: [${names}]`;
+  return `the application with this id uses ${names}, and this one does not: if it is another service, give it its own id. If it replaces that application, add retiredTopics: [${names}]`;
 }
 
 /** The input or output topics, without internal topics and those for late records. */
