@@ -81,7 +81,7 @@ export type Outcome = Pick<
 >;
 
 export const notAdopted = (topic: string): string =>
-  `topic "${topic}" exists here already, and a mirror never adopts a topic: delete it here, or use --exclude`;
+  `topic "${topic}" exists here already, and a mirror never adopts a topic: use --exclude, or delete it here if nobody needs its records`;
 
 export class Coordinator {
   readonly #link: Link;

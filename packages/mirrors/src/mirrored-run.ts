@@ -139,7 +139,7 @@ export class MirroredRun {
    */
   #headerAt(batches: Uint8Array, at: number): BatchHeader | string {
     const unfit = (why: string): string =>
-      `the source's next batch from offset ${this.#end} on ${why}: delete the records up to it at the source`;
+      `the source's next batch from offset ${this.#end} on ${why}: delete the records up to it at the source, if its readers there no longer need them`;
     if (batches[at + MAGIC_AT] !== MAGIC) return unfit('has a format from before Kafka 0.11');
     try {
       const header = readBatchHeader(batches, at);

@@ -51,7 +51,7 @@ export function whyUnusable(
   id: string | undefined,
 ): string | undefined {
   if (topic === undefined || topic.error === 'UNKNOWN_TOPIC_OR_PARTITION')
-    return 'the source does not show the topic any more: keep the copy with "relevo mirror failover --topics", or delete it';
+    return 'the source does not show the topic any more: keep the copy with "relevo mirror failover --topics", or delete it, though it may be the last copy';
   if (topic.error !== 'NONE')
     return refusalText(
       topic.error,

@@ -167,7 +167,7 @@ function cutBetween(
     return 'it is frozen at the source, which is the old site: run this command there';
   const fork = forkBetween(own, timeline);
   if (fork === undefined)
-    return 'it shares no history with the topic at the source: delete it here, or use --exclude';
+    return 'it shares no history with the topic at the source: use --exclude, or delete it here if nobody needs its records';
   if (topic.partitions.length > partitions)
     return `it has ${topic.partitions.length} partitions here: first add as many at the source`;
   let timeMs = timeline.ancestors.at(-1)?.id === own.id ? successor.promotedMs : -1;
