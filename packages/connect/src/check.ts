@@ -8,11 +8,12 @@ import { RefusedError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';
 import type { Data } from './pipeline/user-code.ts';
 import { bufferOf, textOf } from './values.ts';
+import { readPositions } from './read-positions.ts';
 import { readTopic } from './read-topic.ts';
+import { STANDING_BY, hiddenWarning, inspect, lookUp, review } from './targets/review.ts';
 import { Converter } from './worker/conversion.ts';
 import { SourceEncoder } from './worker/schemas.ts';
 import { completed } from './worker/source-output.ts';
-import { applyPosition } from './worker/source-task.ts';
 import { Transformer } from './worker/transformer.ts';
 
 const STEP_MS = 60_000;
@@ -50,6 +51,7 @@ export async function checkPipeline(
       else check.note('warning', each.warning);
     return true;
   });
+  await check.step((signal) => check.targets(isReached === true, signal));
   if (count > 0 && isReached)
     await check.step((signal) =>
       pipeline.direction === 'sink'
@@ -89,19 +91,31 @@ class Check {
 
   /** Reads the source's committed positions. A failure is only a warning, so the rest of the check still runs. */
   async positions(signal: AbortSignal): Promise<Map<string, unknown> | undefined> {
-    const topic = this.#pipeline.id + POSITIONS_SUFFIX;
-    const positions = new Map<string, unknown>();
+    const { id } = this.#pipeline;
     try {
-      if (!(await this.#topics()).has(topic)) return positions;
-      for await (const records of readTopic(this.#relevo, topic, signal))
-        for (const record of records) applyPosition(record, positions);
-      return positions;
+      if (!(await this.#topics()).has(id + POSITIONS_SUFFIX)) return new Map();
+      return await readPositions(this.#relevo, id, signal);
     } catch (error) {
       return this.note(
         'warning',
         `its positions were not checked: ${this.#pipeline.logger.describe(error)}`,
       );
     }
+  }
+
+  /** Compares the targets with those of the positions. If they cannot be looked up, that is only a warning. */
+  async targets(isReached: boolean, signal: AbortSignal): Promise<void> {
+    const pipeline = this.#pipeline;
+    const known = await lookUp(this.#relevo, pipeline, signal).catch((error: unknown) =>
+      this.note('warning', `its targets were not checked: ${pipeline.logger.describe(error)}`),
+    );
+    if (known === undefined) return;
+    const found = isReached ? await inspect(pipeline, signal) : undefined;
+    const { refusal, warning, mustStandBy } = review(pipeline, known, found);
+    if (refusal !== undefined) return this.note('failed', refusal);
+    if (warning !== undefined) this.note('warning', warning);
+    if (mustStandBy) this.note('warning', STANDING_BY);
+    if (known.isHidden) this.note('warning', hiddenWarning(pipeline));
   }
 
   async sampleSource(pipeline: SourcePipeline, count: number, signal: AbortSignal): Promise<void> {
@@ -161,14 +175,15 @@ class Check {
       pipeline.direction === 'sink'
         ? []
         : [...consume, pipeline.topic, ...this.sample.map(({ topic }) => topic)];
-    const produce = [...new Set([id + STATUS_SUFFIX, deadLetterTopic, ...outputs])].filter(
+    const status = id + STATUS_SUFFIX;
+    const produce = [...new Set([status, deadLetterTopic, ...outputs])].filter(
       (topic) => topic !== undefined,
     );
     for (const topic of consume.filter((each) => !existing.has(each) && !produce.includes(each)))
       this.note('warning', `the topic "${topic}" does not exist yet, or you may not see it`);
     const group = id + GROUP_SUFFIX;
     const { user, mode, rights } = await this.#relevo.admin.security.why({
-      consume,
+      consume: [...consume, status],
       produce,
       group,
       transact: `${group}.*`,
@@ -183,8 +198,10 @@ class Check {
     if (missing.length === 0)
       return this.note('ok', `${user} has the rights that it needs in Relevo`);
     const isDenied = missing.some(({ rule }) => rule !== undefined);
+    // A worker runs without reading its status topic, but cannot compare its targets then.
+    const canRun = missing.every(({ action, name }) => action === 'read' && name === status);
     this.note(
-      'failed',
+      canRun ? 'warning' : 'failed',
       `${user} lacks rights in Relevo${isDenied ? ', and a rule denies some: see "relevo acl list"' : ''}`,
     );
     return {

@@ -1,39 +1,95 @@
 /** Deletes a pipeline's stored progress, so that it starts over. The data that it has already written is kept. */
 import type { Relevo } from '@relevo/client';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
-import { FatalError } from './errors.ts';
-import type { Pipeline } from './pipeline/pipeline.ts';
+import { idsOf } from '@relevo/domain/timeline';
+import { FatalError, isFatal } from './errors.ts';
+import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
+import { readPositions } from './read-positions.ts';
 import { unlessMissing } from './status.ts';
+import { inspect, lookUp } from './targets/review.ts';
+import { databaseOf, targetedOf } from './targets/targets.ts';
+import type { ResetPlan } from './targets/targets.ts';
+
+const LOOK_UP_MS = 60_000;
 
 /**
  * Deletes a pipeline's stored progress, closes its connector, and lists what was deleted. Without
  * `execute`, it is a dry run. Rejects with a FatalError, for example if workers are still running.
+ * A replication slot or offsets that this cluster has no record of may belong to another cluster,
+ * so they are deleted only with `dropUnrecorded`.
  */
 export async function resetPipeline(
-  { admin }: Relevo,
-  { id, kind, direction, connector, logger }: Pipeline,
-  { execute = false }: { readonly execute?: boolean } = {},
+  relevo: Relevo,
+  pipeline: Pipeline,
+  {
+    execute = false,
+    dropUnrecorded = false,
+  }: { readonly execute?: boolean; readonly dropUnrecorded?: boolean } = {},
 ): Promise<string[]> {
+  const { admin } = relevo;
+  const { id, direction, connector, logger } = pipeline;
   const group = id + GROUP_SUFFIX;
   const topics = [...(direction === 'source' ? [id + POSITIONS_SUFFIX] : []), id + STATUS_SUFFIX];
   try {
     const described = await admin.describeGroup(group).catch(unlessMissing);
     if (described !== undefined && described.members.length > 0)
       throw new Error(`stop its workers first; "relevo group describe ${group}" shows them`);
+    const plan = await planOf(relevo, pipeline, dropUnrecorded);
     if (execute) {
       // Delete the group first, because that fails if a worker has just joined.
       await admin.deleteGroup(group).catch(unlessMissing);
-      await connector.reset?.();
+      await plan.execute();
       for (const topic of topics) await admin.deleteTopic(topic).catch(unlessMissing);
     }
-    return [
-      `group ${group}`,
-      ...(connector.reset === undefined ? [] : [`the positions of ${id} in ${kind}`]),
-      ...topics.map((topic) => `topic ${topic}`),
-    ];
+    return [`group ${group}`, ...plan.deletes, ...topics.map((topic) => `topic ${topic}`)];
   } catch (error) {
     throw new FatalError(`cannot reset "${id}": ${logger.describe(error)}`);
   } finally {
     await connector.close?.();
   }
+}
+
+/** What to delete in the other system. */
+async function planOf(
+  relevo: Relevo,
+  pipeline: Pipeline,
+  dropUnrecorded: boolean,
+): Promise<ResetPlan> {
+  const { id, kind, connector } = pipeline;
+  const signal = AbortSignal.timeout(LOOK_UP_MS);
+  const targeted = targetedOf(pipeline);
+  const deletes = connector.reset === undefined ? [] : [`the positions of ${id} in ${kind}`];
+  if (targeted?.planReset !== undefined) {
+    const positions = await readPositions(relevo, id, signal);
+    const plan = await targeted.planReset(positions, { dropUnrecorded });
+    return { ...plan, deletes: [...deletes, ...plan.deletes] };
+  }
+  if (pipeline.direction === 'sink' && databaseOf(pipeline) !== undefined && !dropUnrecorded)
+    await requireOwnOffsets(relevo, pipeline, signal);
+  return {
+    deletes,
+    execute: async () => connector.reset?.(),
+  };
+}
+
+/** Throws if the sink's database has offsets under its name, but none that this cluster can account for. */
+async function requireOwnOffsets(
+  relevo: Relevo,
+  pipeline: SinkPipeline,
+  signal: AbortSignal,
+): Promise<void> {
+  const found = await inspect(pipeline, signal).catch((error: unknown) => {
+    // A sink whose table is gone can be reset. A missing right fails the deletion too.
+    if (!isFatal(error)) throw error;
+  });
+  if (!found || found.topicIds.length === 0) return;
+  const { binding } = await lookUp(relevo, pipeline, signal);
+  if (binding?.database?.id === found.id) return;
+  for (const topic of pipeline.topics) {
+    const history = await relevo.admin.describeTopic(topic).catch(unlessMissing);
+    if (history && idsOf(history).some((each) => found.topicIds.includes(each))) return;
+  }
+  throw new Error(
+    'its offsets in the database are for topics that this cluster does not have, so they may belong to a pipeline of another cluster. Check the cluster and the database. If no pipeline needs them, add --drop-unrecorded',
+  );
 }

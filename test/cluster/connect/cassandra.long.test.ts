@@ -6,6 +6,7 @@ import { WAIT, followGuide } from '../../guides/reader.ts';
 import { CASSANDRA, startCassandra } from '../../lib/servers/cassandra.ts';
 import { until } from '../../lib/wait.ts';
 import { checkOf, connectorOf, holdingProxy, writerOf } from './by-hand.ts';
+import { editedSinkTests } from './edited-sink-suite.ts';
 import { connectStage } from './stage.ts';
 import { expectWiderKeyToWork, tableSinkTests } from './table-sink-suite.ts';
 
@@ -222,4 +223,19 @@ test('calls to a frozen node end, and work again afterwards', async () => {
   await expect(unconnected.check()).rejects.toThrow(/timeout/i);
   server.signal('SIGCONT');
   for (const each of [writer.sink, unconnected]) await until('an answer', () => each.check());
+});
+
+const keyspaceOf = (isElsewhere) => (isElsewhere ? 'elsewhere' : 'shop');
+editedSinkTests(test, stage, {
+  async create(table, isElsewhere) {
+    const keyspace = keyspaceOf(isElsewhere);
+    await cql(
+      `CREATE KEYSPACE IF NOT EXISTS ${keyspace} WITH replication = { 'class': 'SimpleStrategy', 'replication_factor': 1 }`,
+    );
+    await cql(`CREATE TABLE ${keyspace}.${table} (id int PRIMARY KEY)`);
+  },
+  drop: (table) => cql(`DROP TABLE shop.${table}`),
+  count: async (table, isElsewhere) =>
+    (await cql(`SELECT id FROM ${keyspaceOf(isElsewhere)}.${table}`)).length,
+  sink: (table, isElsewhere) => sink(table, { keyspace: keyspaceOf(isElsewhere) }).sink,
 });

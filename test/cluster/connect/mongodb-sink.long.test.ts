@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, onTestFinished, test as anyTest } from 'vitest';
 import { MONGOD, mongodb, startMongodb } from '../../lib/servers/mongodb.ts';
 import { expectToFollow, movingAddress } from './by-hand.ts';
+import { editedSinkTests } from './edited-sink-suite.ts';
 import { connectStage } from './stage.ts';
 import { put, reaches, tableSinkTests, truncation, uniqueIndexTests } from './table-sink-suite.ts';
 
@@ -30,6 +31,16 @@ const target = {
 
 tableSinkTests(test, stage, target);
 uniqueIndexTests(test, stage, target);
+
+const databaseOf = (isElsewhere) => (isElsewhere ? 'elsewhere' : 'shop');
+editedSinkTests(test, stage, {
+  create: (name, isElsewhere) => server.client.db(databaseOf(isElsewhere)).createCollection(name),
+  drop: (name) => collection(name).drop(),
+  count: (name, isElsewhere) =>
+    server.client.db(databaseOf(isElsewhere)).collection(name).countDocuments(),
+  sink: (name, isElsewhere) =>
+    target.sink(name, { collection: name, database: databaseOf(isElsewhere) }).sink,
+});
 
 test('a collection that takes several transactions to empty is truncated', async () => {
   await collection('large').insertMany(Array.from({ length: 11_000 }, () => ({})));

@@ -70,6 +70,10 @@ export function connectCommand(host: Host): Command {
     'delete the positions of a stopped pipeline. Only shows what would be deleted, unless --execute is given',
   )
     .option('--execute', 'delete them')
+    .option(
+      '--drop-unrecorded',
+      'also delete a replication slot or offsets that this cluster has no record of. Another cluster may need them',
+    )
     .action(action(host, reset));
   connect.commands.slice(1).forEach(withClusterOptions);
   return connect;
@@ -164,7 +168,7 @@ async function verify(
 async function reset(
   context: CommandContext,
   file: string,
-  options: FileOptions & { execute?: boolean },
+  options: FileOptions & { execute?: boolean; dropUnrecorded?: boolean },
 ): Promise<void> {
   const { out } = context;
   const { resetPipeline } = await library();

@@ -6,6 +6,7 @@ import { loggerWith } from '@relevo/client/internal';
 import { z } from 'zod';
 import type { ConnectorContext, ConnectorFactory, Sink, Source } from '../connector.ts';
 import { FatalError } from '../errors.ts';
+import { settingDigestsOf } from '../targets/targets.ts';
 import { isObject, jsonOf } from '../values.ts';
 import { SINKS, SOURCES } from './kinds.ts';
 import type { Kinds } from './kinds.ts';
@@ -29,6 +30,10 @@ interface Common {
   readonly deadLetterTopic: string | undefined;
   /** The failovers or restores, by timeline id, after which to continue even if records may be lost or repeated. */
   readonly acceptFork?: readonly string[] | undefined;
+  /** The token of a change of its tables or topics, after which to continue from the stored positions. */
+  readonly acceptChange?: string | undefined;
+  /** The connector's settings, each as its name and a digest of its value. They show an edit of a custom connector. */
+  readonly settingDigests?: readonly string[] | undefined;
   readonly logger: PipelineLogger;
 }
 
@@ -87,6 +92,7 @@ const COMMON = {
   transformTimeout: timeLimit.optional(),
   transformAttempts: attemptCount.optional(),
   acceptFork: oneOrMore(z.string()).optional(),
+  acceptChange: z.string().optional(),
   onError: z
     .union(
       [z.literal('stop'), z.strictObject({ deadLetterTopic: topicName })],
@@ -141,6 +147,11 @@ export async function buildPipeline(
       transformTimeoutMs: transformTimeout,
       transformAttempts,
       acceptFork: settings.acceptFork,
+      acceptChange: settings.acceptChange,
+      settingDigests: settingDigestsOf(
+        'source' in settings ? settings.source : settings.sink,
+        secrets.redact,
+      ),
       logger: context.logger,
       deadLetterTopic: onError === 'stop' ? undefined : onError.deadLetterTopic,
       transform: transform

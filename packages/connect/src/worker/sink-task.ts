@@ -60,6 +60,8 @@ export class SinkTask {
       const target = await activity.track('open', offset, this.#open(from));
       try {
         requireUnsealed(target.writer, from);
+        // Opening may have created the table of offsets, by which other workers know this database.
+        await activity.track('open', offset, this.#task.deps.guard.verifyDatabase());
         await activity.track('open', offset, target.table?.start());
         const start = target.writer.offset ?? offset;
         if (isMoved || start !== committed) this.#task.deps.member.seek(owned, start);

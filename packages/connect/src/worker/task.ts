@@ -7,6 +7,8 @@ import type { Activity, OwnedPartition, TransactionalMember } from '@relevo/clie
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { isFatal } from '../errors.ts';
 import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
+import type { TargetGuard } from '../targets/guard.ts';
+import { databaseOf } from '../targets/targets.ts';
 import type { Committer } from './committer.ts';
 import { TaskActivity } from './task-activity.ts';
 
@@ -21,6 +23,7 @@ export const retryDelayMs = (failures: number): number =>
 export interface TaskDeps {
   readonly member: TransactionalMember;
   readonly committer: Committer;
+  readonly guard: TargetGuard;
   readonly logger: PipelineLogger;
 }
 
@@ -49,6 +52,7 @@ export class Task {
   /** Whether the sink has taken records, and wants no commit yet, as for a file that is not full. */
   isCommitPutOff = false;
   readonly #finishing = new AbortController();
+  readonly #hasDatabase: boolean;
   #attempt = new AbortController();
   #failures = 0;
   #wake: (() => void) | undefined;
@@ -57,6 +61,7 @@ export class Task {
     this.name =
       pipeline.direction === 'sink' ? `${partition.topic}-${partition.partition}` : 'source';
     this.activity = new TaskActivity(pipeline, partition);
+    this.#hasDatabase = databaseOf(pipeline) !== undefined;
     this.partition = partition;
     this.deps = deps;
   }
@@ -79,6 +84,8 @@ export class Task {
       const startedMs = performance.now();
       this.#attempt = new AbortController();
       try {
+        await this.#verifyTargets();
+        finishing.throwIfAborted();
         return await attempt(this.#attempt.signal);
       } catch (error) {
         // An aborted task ignores errors, because the partition's new owner may have caused them.
@@ -102,6 +109,14 @@ export class Task {
       const waitMs = retryDelayMs(this.#failures++);
       await sleep(waitMs, undefined, { signal: finishing }).catch(() => undefined);
     }
+  }
+
+  /** If this fails or hangs, the status blames the sink's database, or else the cluster. */
+  #verifyTargets(): Promise<void> {
+    const verifying = this.deps.guard.verify();
+    return this.#hasDatabase
+      ? this.activity.track('open', this.partition.position, verifying)
+      : this.activity.track('commit', undefined, verifying);
   }
 
   /** The failures since the task last committed something, or ran well for long. */

@@ -14,8 +14,10 @@ import {
 import type { Activity } from '@relevo/client/internal';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
-import { FatalError } from '../errors.ts';
+import { FatalError, isFatal } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
+import { RivalError, TargetGuard } from '../targets/guard.ts';
+import { memberName } from '../targets/review.ts';
 import { Committer } from './committer.ts';
 import { SinkTask } from './sink-task.ts';
 import { runSource } from './source-task.ts';
@@ -29,6 +31,8 @@ const TRANSACTION_TIMEOUT_MS = 30_000;
 /** How long a task may take to commit what it has, before its partition goes to another worker. */
 const FINISH_MS = 10_000;
 const STATUS_INTERVAL_MS = 1_000;
+/** How often a sink looks whether its table was replaced while it runs. */
+const INSPECT_INTERVAL_MS = 5_000;
 
 export interface RunOptions {
   /** Aborting this signal stops the worker gracefully: it commits its progress and leaves the group. */
@@ -54,6 +58,7 @@ export async function runPipeline(
   options: RunOptions = {},
 ): Promise<void> {
   const producer = relevo.producer({ maxRecordBytes: BATCH_BYTES_MAX, deliveryTimeoutMs: 30_000 });
+  const guard = new TargetGuard(relevo, pipeline, producer);
   try {
     if (!runsOn(pipeline, options.host))
       throw new FatalError(
@@ -61,17 +66,35 @@ export async function runPipeline(
       );
     const waiting = { signal: options.signal, logger: pipeline.logger };
     await untilAvailable(relevo, waiting, () => prepareTopics(relevo.admin, pipeline));
-    if (options.signal?.aborted === true) return;
-    const worker = new Worker(relevo, pipeline, producer, options);
-    options.onStart?.(() => worker.statuses());
-    await worker.run();
+    const isStopped = (): boolean => options.signal?.aborted === true;
+    if (isStopped()) return;
+    let worker: Worker | undefined;
+    // A worker that stands by has started too, or a rolling deploy would never stop the old ones.
+    const start = once(() => options.onStart?.(() => worker?.statuses() ?? []));
+    for (;;) {
+      await guard.untilFree(options.signal, start);
+      if (isStopped()) return;
+      worker = new Worker(relevo, pipeline, { producer, guard }, options);
+      start();
+      if ((await worker.run()) === 'ended') return;
+      await guard.pause(options.signal);
+    }
   } catch (error) {
     throw new FatalError(
       `the pipeline "${pipeline.id}" has stopped: ${pipeline.logger.describe(error)}`,
     );
   } finally {
+    guard.close();
     await Promise.allSettled([closeConnector(pipeline), producer.close()]);
   }
+}
+
+function once(call: () => void): () => void {
+  let isCalled = false;
+  return () => {
+    if (!isCalled) call();
+    isCalled = true;
+  };
 }
 
 /** Gives up after FINISH_MS, or a pipeline that has failed would keep its process from ending. */
@@ -103,7 +126,7 @@ class Worker {
   constructor(
     relevo: Relevo,
     pipeline: Pipeline,
-    producer: Producer,
+    { producer, guard }: { readonly producer: Producer; readonly guard: TargetGuard },
     { signal, onStatus }: RunOptions,
   ) {
     this.#relevo = relevo;
@@ -113,9 +136,7 @@ class Worker {
     this.#status = new StatusWriter(pipeline, producer, onStatus);
     const member = memberFactoryOf(relevo)({
       group: pipeline.id + GROUP_SUFFIX,
-      // The group assigns partitions to members in the order of their names. With the start time in
-      // the name, a source's only partition stays with the oldest worker.
-      name: `worker-${Date.now()}`,
+      name: memberName(pipeline, Date.now()),
       topics: new Map(
         pipeline.direction === 'sink'
           ? pipeline.topics.map((topic) => [topic, pipeline.from])
@@ -136,10 +157,11 @@ class Worker {
         this.#closed.resolve();
       },
     });
-    this.#deps = { member, committer: new Committer(member), logger: pipeline.logger };
+    this.#deps = { member, committer: new Committer(member), guard, logger: pipeline.logger };
   }
 
-  async run(): Promise<void> {
+  /** Resolves to `displaced` if it has left the group because another member writes elsewhere. */
+  async run(): Promise<'ended' | 'displaced'> {
     const { member } = this.#deps;
     const stopListening = onAbort(this.#signal, () => void member.close());
     const stalls = new StallLog(this.#pipeline.logger);
@@ -148,19 +170,33 @@ class Worker {
       stalls.note(problems);
       if (member.mayRead()) for (const task of this.#openTasks()) this.#writeStatus(task, problems);
     }, STATUS_INTERVAL_MS);
+    const inspecting = setInterval(() => this.#inspect(), INSPECT_INTERVAL_MS);
     // Ignore the rejection, because the group member also reports a failed start through
     // `onClosed`.
     member.start().catch(() => undefined);
     await this.#closed.promise;
     clearInterval(reporting);
+    clearInterval(inspecting);
     stopListening();
     for (const task of this.#tasks.keys()) task.abort();
-    if (this.#failure !== undefined) throw this.#failure.error;
+    if (this.#failure === undefined) return 'ended';
+    if (this.#failure.error instanceof RivalError) return 'displaced';
+    throw this.#failure.error;
   }
 
   statuses(): TaskStatus[] {
     const problems = this.#problems();
     return this.#openTasks().map((task) => statusOf(this.#pipeline, task, problems));
+  }
+
+  #inspect(): void {
+    const { guard, logger, member } = this.#deps;
+    const task = this.#openTasks().find(({ report }) => report.state === 'running');
+    if (task === undefined) return;
+    guard.verifyDatabase().catch((error: unknown) => {
+      if (isFatal(error) && member.mayRead()) this.#fail(error, task);
+      else logger.debug('could not inspect the database', { why: logger.describe(error) });
+    });
   }
 
   /** A task whose call hangs outlives its partition, and then holds nothing up. */
@@ -210,7 +246,8 @@ class Worker {
           ? new SinkTask(pipeline, task, this.#producer, this.#relevo).attempt
           : () => runSource(pipeline, task, this.#relevo),
       );
-      task.report.state = task.finishing.aborted ? 'stopped' : 'done';
+      if (task.report.state !== 'failed')
+        task.report.state = task.finishing.aborted ? 'stopped' : 'done';
       if (task.report.state === 'done') void this.#deps.member.close();
       // An aborted task writes no status, because the partition's next owner does.
       if (!task.isAborted) this.#writeStatus(task);
@@ -231,10 +268,12 @@ class Worker {
 
   #fail(error: unknown, task: Task | undefined): void {
     const { logger, member } = this.#deps;
-    if (this.#failure === undefined) logger.error('stopped', { why: logger.describe(error) });
+    const isDisplaced = error instanceof RivalError;
+    if (this.#failure === undefined && !isDisplaced)
+      logger.error('stopped', { why: logger.describe(error) });
     this.#failure ??= { error };
     void member.close();
-    if (task === undefined) return;
+    if (task === undefined || isDisplaced) return;
     task.report.state = 'failed';
     this.#writeStatus(task);
   }

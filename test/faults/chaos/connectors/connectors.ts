@@ -218,7 +218,8 @@ class Rounds {
       value: serializers.json<TaskStatus>(),
     });
     void (async () => {
-      for await (const { value } of consumer) if (value) this.#statuses.set(value.task, value);
+      for await (const { value } of consumer)
+        if (value?.task) this.#statuses.set(value.task, value);
     })();
     return topic.slice(0, -suffix.length);
   }

@@ -97,6 +97,19 @@ export async function openOffset(
   };
 }
 
+/** The ids of the topics from which the pipeline has written. */
+export async function writtenTopicIds(
+  client: Client,
+  table: string,
+  pipeline: string,
+): Promise<string[]> {
+  const ids = new Set<string>();
+  const cql = `SELECT topic_id, next_offset FROM ${table} WHERE pipeline = ?`;
+  for await (const row of await client.execute(cql, [pipeline]))
+    if (Number(row['next_offset']) > 0) ids.add(String(row['topic_id']));
+  return [...ids];
+}
+
 /**
  * Deletes a pipeline's offsets. With IF EXISTS, Cassandra timestamps the deletion itself. If this
  * machine's clock were behind, a deletion with our own timestamp would have no effect.

@@ -6,6 +6,8 @@ import { driver } from '../../drivers.ts';
 import { checked, duration, flag, oneOrMore } from '../../pipeline/settings.ts';
 import { ON_TRUNCATE } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
+import { named } from '../../targets/targets.ts';
+import type { Targeted } from '../../targets/targets.ts';
 import { TLS } from '../tls.ts';
 import { Table } from './table.ts';
 
@@ -48,7 +50,7 @@ const SETTINGS = z
 /** The delay between reconnections is fixed, because the driver's default backoff grows to ten minutes. */
 const RECONNECT_MS = 1_000;
 
-export const create: ConnectorFactory<TableSink> = (given, context) => {
+export const create: ConnectorFactory<TableSink & Targeted> = (given, context) => {
   const settings = checked(SETTINGS, given);
   const { username, password, consistency, timeout, tls, onTruncate } = settings;
   const { Client, policies, types } = driver('cassandra-driver', context);
@@ -73,6 +75,11 @@ export const create: ConnectorFactory<TableSink> = (given, context) => {
   });
   const table = new Table(client, { ...settings, pipeline: context.name }, context.logger);
   return {
+    targets: named('writes', 'table', [settings.table]),
+    database: {
+      address: `${settings.hosts.toSorted().join()} ${settings.keyspace}`,
+      inspect: () => table.inspect().catch(table.explain),
+    },
     tableOptions: { onTruncate },
     convert: (record) => changeOf(record, onTruncate),
     open: (partition) => table.open(partition).catch(table.explain),

@@ -8,7 +8,8 @@ import type { Change, OnTruncate } from '../../changes.ts';
 import type { SinkPartition } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import type { PartitionOffsets, TableWriter } from '../../table-sink.ts';
-import { OFFSETS, OFFSETS_COLUMNS, deleteOffsets, openOffset } from './offsets.ts';
+import type { DatabaseState } from '../../targets/targets.ts';
+import { OFFSETS, OFFSETS_COLUMNS, deleteOffsets, openOffset, writtenTopicIds } from './offsets.ts';
 import { insertInto, quoted, statementsOf } from './statements.ts';
 import type { Statement } from './statements.ts';
 
@@ -122,6 +123,20 @@ export class Table {
     );
   }
 
+  async inspect(): Promise<DatabaseState> {
+    const { keyspace, table, pipeline } = this.#settings;
+    await this.#client.connect();
+    const idOf = async (name: string): Promise<string | undefined> => {
+      const cql = 'SELECT id FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?';
+      const [row] = (await this.#client.execute(cql, [keyspace, name])).rows;
+      return row && String(row['id']);
+    };
+    const [id, tableId] = [await idOf(OFFSETS), await idOf(table)];
+    if (tableId === undefined) throw this.#missing();
+    const topicIds = id ? await writtenTopicIds(this.#client, this.#offsets, pipeline) : [];
+    return { id, tableIds: { [table]: tableId }, topicIds };
+  }
+
   async reset(): Promise<void> {
     await this.#refresh();
     if (await this.#find(OFFSETS))
@@ -218,12 +233,15 @@ export class Table {
     return this.#client.metadata.getTable(this.#settings.keyspace, table);
   }
 
+  #missing(): FatalError {
+    return new FatalError(
+      `there is no table ${this.#name}; create it, or check the case of "keyspace" and "table"`,
+    );
+  }
+
   async #schema(): Promise<metadata.TableMetadata> {
     const schema = await this.#find(this.#settings.table);
-    if (!schema)
-      throw new FatalError(
-        `there is no table ${this.#name}; create it, or check the case of "keyspace" and "table"`,
-      );
+    if (!schema) throw this.#missing();
     if (schema.columns.some(({ type }) => Number(type.code) === COUNTER_TYPE))
       throw new FatalError(
         `${this.#name} has counters, which a repeat would raise twice; write totals to a bigint`,

@@ -9,6 +9,8 @@ import type {
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { checked } from '../../pipeline/settings.ts';
+import { named } from '../../targets/targets.ts';
+import type { Targeted } from '../../targets/targets.ts';
 import { FileSet } from './file-set.ts';
 import { SETTINGS } from './settings.ts';
 import type { Settings } from './settings.ts';
@@ -33,10 +35,11 @@ source:
   # host: web-1 # default: the name of this machine
 `;
 
-export const create: ConnectorFactory<Source<Position>> = (given, context) => {
+export const create: ConnectorFactory<Source<Position> & Targeted> = (given, context) => {
   const settings = checked(SETTINGS, given);
   return {
     host: settings.host,
+    targets: named('reads', 'path', settings.paths),
     pollIntervalMs: PAUSE_MS_MAX,
     read: (positions, signal) => read(settings, context, positions, signal),
     async check() {

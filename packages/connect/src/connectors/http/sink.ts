@@ -3,6 +3,8 @@ import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink, SinkRecord } from '../../connector.ts';
 import { attemptCount, checked, count, oneOrMore, timeLimit } from '../../pipeline/settings.ts';
+import { named, urlName } from '../../targets/targets.ts';
+import type { Targeted } from '../../targets/targets.ts';
 import { bufferOf, decode, jsonOf } from '../../values.ts';
 import { TLS } from '../tls.ts';
 import { Attempts } from './attempts.ts';
@@ -56,11 +58,12 @@ const SETTINGS = z
 
 type IdOf = (offset: number) => string;
 
-export const create: ConnectorFactory<Sink<SinkRecord>> = (given, { name }) => {
+export const create: ConnectorFactory<Sink<SinkRecord> & Targeted> = (given, { name }) => {
   const { batch, attempts: limit, ...settings } = checked(SETTINGS, given);
   const endpoint = new Endpoint(settings);
   const attemptsByPartition = new Map<string, Attempts>();
   return {
+    targets: named('writes', 'URL', [urlName(settings.url)]),
     batchRecords: batch ?? 1,
     convert: (record) => record,
     open({ topic, topicId, timelineAt, partition, signal }) {

@@ -90,7 +90,7 @@ interface Settings {
 }
 
 export const BEGIN_ANEW =
-  'begin anew with "relevo connect reset", and empty its topics and their targets';
+  'begin anew with "relevo connect reset", and empty its topics and their targets. Before that, make sure that "url" and "database" are right';
 
 export class Envelopes {
   readonly #read: (bytes: Buffer) => { json: string; id: string };

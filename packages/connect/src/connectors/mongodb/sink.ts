@@ -8,6 +8,8 @@ import { FatalError } from '../../errors.ts';
 import { checked, flag } from '../../pipeline/settings.ts';
 import { CONFLICT_TIMEOUT, ON_TRUNCATE } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
+import { addressOf, named } from '../../targets/targets.ts';
+import type { DatabaseState, Targeted } from '../../targets/targets.ts';
 import { CONNECTION, Connection, codeOf, collectionName } from './connection.ts';
 import { parseInOrder } from './to-bson.ts';
 import { OFFSETS, Writer } from './writer.ts';
@@ -38,7 +40,7 @@ const SETTINGS = z.strictObject({
 
 const NAMESPACE_EXISTS = 48;
 
-export const create: ConnectorFactory<TableSink<Row>> = (given, context) => {
+export const create: ConnectorFactory<TableSink<Row> & Targeted> = (given, context) => {
   const { collection, extendedJson, onTruncate, conflictTimeout, ...settings } = checked(
     SETTINGS,
     given,
@@ -46,6 +48,12 @@ export const create: ConnectorFactory<TableSink<Row>> = (given, context) => {
   const connection = new Connection(driver('mongodb', context), settings, 'readWrite');
   const { mongodb, client, db, explain } = connection;
   return {
+    targets: named('writes', 'collection', [collection ?? 'of each topic']),
+    database: {
+      address: `${addressOf(settings.url)} ${settings.database}`,
+      inspect: (topics) =>
+        inspect(connection, collection ? [collection] : topics, context.name).catch(explain),
+    },
     tableOptions: {
       onTruncate,
       conflictTimeoutMs: conflictTimeout,
@@ -88,6 +96,26 @@ async function open(
     throw error;
   });
   return writer;
+}
+
+async function inspect(
+  connection: Connection,
+  collections: readonly string[],
+  pipeline: string,
+): Promise<DatabaseState> {
+  const { db } = connection;
+  await connection.connect();
+  await connection.requirePrimary();
+  const idOf = async (name: string): Promise<string | undefined> => {
+    const [found] = await db.listCollections({ name }, { nameOnly: false }).toArray();
+    return found?.info?.uuid?.toString('hex');
+  };
+  const tableIds: Record<string, string> = {};
+  for (const name of collections.toSorted()) tableIds[name] = (await idOf(name)) ?? '';
+  const topicIds: string[] = await db
+    .collection(OFFSETS)
+    .distinct('_id.topicId', { '_id.pipeline': pipeline, offset: { $gt: 0 } });
+  return { id: await idOf(OFFSETS), tableIds, topicIds };
 }
 
 async function exists({ db }: Connection, name: string): Promise<boolean> {

@@ -5,6 +5,8 @@ import type { ConnectorFactory, Source } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
+import { named } from '../../targets/targets.ts';
+import type { Targeted } from '../../targets/targets.ts';
 import { Capture } from './capture.ts';
 import type { Position } from './capture.ts';
 import { CONNECTION, Connection, collectionName } from './connection.ts';
@@ -29,7 +31,7 @@ const SETTINGS = z.strictObject({
   images: flag.default(false),
 });
 
-export const create: ConnectorFactory<Source<Position>> = (given, context) => {
+export const create: ConnectorFactory<Source<Position> & Targeted> = (given, context) => {
   const settings = { ...checked(SETTINGS, given), name: context.name, logger: context.logger };
   const topic = (collection: string): string =>
     topicOf(settings.name, settings.database, collection);
@@ -59,6 +61,7 @@ export const create: ConnectorFactory<Source<Position>> = (given, context) => {
     }
   }
   return {
+    targets: named('reads', 'collection', settings.collections),
     read: (positions, signal, topics) =>
       connected(signal, (capture) => capture.read(positions, topics)),
     check: (signal, positions) =>

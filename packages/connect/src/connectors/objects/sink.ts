@@ -3,6 +3,8 @@ import { z } from 'zod';
 import type { ConnectorContext, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { duration, size } from '../../pipeline/settings.ts';
+import { named } from '../../targets/targets.ts';
+import type { Targeted } from '../../targets/targets.ts';
 import { compare } from './comparison.ts';
 import { JSON_LINES, LINES, rememberingLast } from './formats.ts';
 import type { Format } from './formats.ts';
@@ -59,7 +61,7 @@ export async function fileSink(
   store: Store,
   settings: Settings,
   { name }: ConnectorContext,
-): Promise<Sink<Row>> {
+): Promise<Sink<Row> & Targeted> {
   const { folders, maxSize, maxAge } = settings;
   const format = await formatOf(settings);
   const target: Target = {
@@ -75,6 +77,7 @@ export async function fileSink(
     return folders.replace(/\{\w+\}/g, (field) => parts?.[TIME_FIELDS.indexOf(field)] ?? '');
   });
   return {
+    targets: named('writes', 'path', [store.name]),
     // A file's size is only checked between batches, so a small `maxSize` needs small batches.
     batchRecords: Math.min(BATCH_RECORDS, Math.ceil(maxSize / 1024)),
     convert: (record) => ({

@@ -12,7 +12,7 @@ import { deferred, onAbort } from '@relevo/client/internal';
 import type { SinkRecord, SourceBatch, SourceRecord, SourceTopics } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { decode, isObject } from '../../values.ts';
-import { describeTable } from './catalog.ts';
+import { databaseId, describeTable } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { ChangeReader } from './change-reader.ts';
 import { copyTable, estimateRows, holdTable } from './copy.ts';
@@ -27,6 +27,7 @@ import type { Selection } from './selection.ts';
 import { evict, quoted } from './session.ts';
 import type { Session } from './session.ts';
 import { shapesOf } from './shape.ts';
+import { requireOwnSlot } from './slot-owner.ts';
 import { BEGIN_ANEW, beginSnapshot, describeSlot, requireChangesFrom } from './slot.ts';
 
 /** The interval of status updates to PostgreSQL, and of position updates while no records arrive. */
@@ -69,7 +70,9 @@ export class Capture {
   async *run(): AsyncIterable<Batch> {
     const { slot: name, tables } = this.#options;
     const { session, positions, logger } = this.#deps;
-    if (!positions.all.has(LOG)) yield* this.#claim();
+    const own = { name, database: await databaseId(session) };
+    await requireOwnSlot(session, name, positions.all.get(LOG));
+    if (!positions.all.has(LOG)) yield* this.#claim(own);
     for (const table of positions.all.keys()) {
       if (table === LOG || tables.some(({ sql }) => sql === table)) continue;
       logger.warn('a table is no longer read', { table });
@@ -79,8 +82,9 @@ export class Capture {
     const slot = await describeSlot(session, name);
     const { lsn } = positions.get(LOG);
     if (lsn !== NO_LSN) requireChangesFrom(lsn, name, slot);
-    else if (slot?.confirmed) positions.set(LOG, { lsn: slot.confirmed });
+    else if (slot?.confirmed) positions.update(LOG, { lsn: slot.confirmed });
     await this.#requirePublished();
+    positions.update(LOG, { slot: own });
     await publish(session, name, tables, 'COMMIT');
     await new Inspector(this.#options, this.#deps).inspect();
     yield* this.#copy();
@@ -91,14 +95,8 @@ export class Capture {
    * Commits a placeholder position before we create the replication slot. If a later run finds the
    * slot but no stored position, it knows that this pipeline did not create the slot.
    */
-  async *#claim(): AsyncIterable<Batch> {
-    const { slot } = this.#options;
-    const { session, positions } = this.#deps;
-    if (await describeSlot(session, slot))
-      throw new FatalError(
-        `the slot ${slot} exists, but this pipeline has not created it; choose another name with "slot", or drop it with "relevo connect reset"`,
-      );
-    positions.set(LOG, { lsn: NO_LSN });
+  async *#claim(slot: NonNullable<Position['slot']>): AsyncIterable<Batch> {
+    this.#deps.positions.set(LOG, { lsn: NO_LSN, slot });
     yield* this.#commit();
   }
 
@@ -150,7 +148,7 @@ export class Capture {
     const lsn = await beginSnapshot(snapshot, isNew ? slot : undefined);
     for (const table of copy ? tables : []) await holdTable(snapshot, table);
     const shapes = await shapesOf(snapshot, tables);
-    if (isNew) positions.set(LOG, { lsn });
+    if (isNew) positions.update(LOG, { lsn });
     for (const table of tables) {
       const { sql, oid } = table;
       if (positions.all.has(sql) && !stale.has(table))

@@ -81,6 +81,26 @@ const TABLE = `
       AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) keyed
   WHERE c.oid = to_regclass($1) AND relkind IN ('r', 'p')`;
 
+/** Spells a table's name in one way, so that `Orders`, `"orders"` and `public.orders` are equal. */
+export const plainName = (name: string): string =>
+  name
+    .replace(/"(?:[^"]|"")*"|[^"]+/g, (part) =>
+      part.startsWith('"') ? part.replace(/^"([a-z_][a-z\d_]*)"$/, '$1') : part.toLowerCase(),
+    )
+    .replace(/^public\./, '');
+
+/** Returns an id that the database shares with its standbys, but not with a restored dump. */
+export async function databaseId(session: Session): Promise<string> {
+  const { oid, mayAsk } = await session.one<{ oid: number; mayAsk: boolean }>(
+    `SELECT oid, has_function_privilege('pg_control_system()', 'EXECUTE') AS "mayAsk"
+     FROM pg_database WHERE datname = current_database()`,
+  );
+  const [system] = mayAsk
+    ? await session.query<{ id: string }>('SELECT system_identifier AS id FROM pg_control_system()')
+    : [];
+  return `${system?.id ?? ''}/${oid}`;
+}
+
 /** Reads a table's columns and key from the catalog. `name` is written as in SQL. */
 export async function describeTable(session: Session, name: string): Promise<Table> {
   const [table] = await session.query<Table>(TABLE, name);

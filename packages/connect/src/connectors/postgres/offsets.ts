@@ -6,12 +6,15 @@ import { createHash, randomUUID } from 'node:crypto';
 import type { SinkPartition } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import type { PartitionOffsets } from '../../table-sink.ts';
-import { requireRights } from './catalog.ts';
+import type { DatabaseState } from '../../targets/targets.ts';
+import { databaseId, requireRights } from './catalog.ts';
 import { STATE, evict, stateOf } from './session.ts';
 import type { Session } from './session.ts';
 
 const COLUMNS =
   'pipeline text, topic_id text, partition int, topic text NOT NULL, next_offset bigint NOT NULL, writer uuid NOT NULL, PRIMARY KEY (pipeline, topic_id, partition)';
+
+const RIGHTS = ['SELECT', 'INSERT', 'UPDATE'];
 
 export interface Claim {
   /** The next offset that the target needs. */
@@ -35,8 +38,7 @@ export class Offsets {
   }
 
   async prepare(session: Session, end: 'COMMIT' | 'ROLLBACK'): Promise<void> {
-    if (await this.#exists(session))
-      return requireRights(session, this.#table, ['SELECT', 'INSERT', 'UPDATE']);
+    if (await this.#exists(session)) return requireRights(session, this.#table, RIGHTS);
     const create = `CREATE TABLE IF NOT EXISTS ${this.#table} (${COLUMNS})`;
     // Without the lock, a concurrent CREATE TABLE would fail in spite of IF NOT EXISTS.
     await session
@@ -122,6 +124,21 @@ export class Offsets {
       ...[this.#pipeline, topicId],
     );
     return new Map(rows.map((row) => [row.partition, Number(row.next_offset)]));
+  }
+
+  /** The id includes that of the table of offsets, because a dump can be restored into the same database. */
+  async inspect(session: Session): Promise<Pick<DatabaseState, 'id' | 'topicIds'>> {
+    const { oid } = await session.one<{ oid: number | null }>(
+      'SELECT to_regclass($1)::oid AS oid',
+      this.#table,
+    );
+    if (oid === null) return { id: undefined, topicIds: [] };
+    await requireRights(session, this.#table, RIGHTS);
+    const rows = await session.query<{ topic_id: string }>(
+      `SELECT DISTINCT topic_id FROM ${this.#table} WHERE pipeline = $1 AND next_offset > 0 ORDER BY 1`,
+      this.#pipeline,
+    );
+    return { id: `${await databaseId(session)}/${oid}`, topicIds: rows.map((row) => row.topic_id) };
   }
 
   async remove(session: Session): Promise<void> {

@@ -10,6 +10,8 @@ export interface Position {
   readonly lsn: string;
   /** For the WAL: how many changes of the transaction at `lsn` were read. For a table: how many rows were copied. */
   readonly count?: number;
+  /** For the WAL: the slot that the pipeline has created, and its database's id. Older releases did not store it. */
+  readonly slot?: { readonly name: string; readonly database: string };
   /** The source has handled the DDL of all transactions whose ids are below this one. */
   readonly horizon?: number;
   /** The id of the table's entry in the publication. */

@@ -13,8 +13,10 @@ import { FatalError, RefusedError } from '../../errors.ts';
 import { checked, oneOrMore } from '../../pipeline/settings.ts';
 import { CONFLICT_TIMEOUT, ON_TRUNCATE } from '../../table-sink.ts';
 import type { DeferredStore, TableOptions, TableSink, TableWriter } from '../../table-sink.ts';
+import { addressOf, named } from '../../targets/targets.ts';
+import type { DatabaseState, Targeted } from '../../targets/targets.ts';
 import { decode } from '../../values.ts';
-import { describeTable, requireRights } from './catalog.ts';
+import { describeTable, plainName, requireRights } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { COMPARE_TIMEOUTS, compare } from './compare.ts';
 import { CHUNK_KEYS, applyGroups, cascadeChecks, emptyTable } from './constraints.ts';
@@ -72,7 +74,9 @@ export function create(
   return new PostgresSink(checked(SETTINGS, settings), context);
 }
 
-class PostgresSink implements TableSink {
+class PostgresSink implements TableSink, Targeted {
+  readonly targets: Targeted['targets'];
+  readonly database: NonNullable<Targeted['database']>;
   readonly tableOptions: TableOptions;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
@@ -88,6 +92,11 @@ class PostgresSink implements TableSink {
     this.tableOptions = {
       onTruncate: settings.onTruncate,
       conflictTimeoutMs: settings.conflictTimeout,
+    };
+    this.targets = named('writes', 'table', [plainName(settings.table)]);
+    this.database = {
+      address: `${addressOf(settings.url)} ${settings.offsetsTable}`,
+      inspect: (_, signal) => this.#openers.use(signal, (session) => this.#inspect(session)),
     };
     this.#offsets = new Offsets({ pipeline: context.name, table: settings.offsetsTable });
   }
@@ -268,6 +277,15 @@ class PostgresSink implements TableSink {
   close(): Promise<void> {
     this.#openers.close();
     return Promise.resolve(this.#pool.close());
+  }
+
+  async #inspect(session: Session): Promise<DatabaseState> {
+    const { table } = this.#settings;
+    const { oid } = await describeTable(session, table);
+    return {
+      ...(await this.#offsets.inspect(session)),
+      tableIds: { [plainName(table)]: `${oid}` },
+    };
   }
 
   #session(timeout = this.#settings.timeout): Session {

@@ -54,12 +54,13 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
   // Advise deleting the topics after a database restore. New LSNs can then be lower than those in
   // the topics, which would mislead sinks, because they order changes and truncations by LSN.
   const ifRestored =
-    '. If the database was restored or replaced, first delete the topics and empty their targets';
+    '. Make sure that "url" leads to the right database. If that was restored or replaced, first delete the topics and empty their targets';
   if (!slot?.confirmed) throw lost('is gone', ifRestored);
   if (slot.isLost) throw lost('was invalidated (see max_slot_wal_keep_size)');
   if (parseLsn(slot.confirmed) > parseLsn(lsn))
     throw lost(
       `was advanced to ${slot.confirmed} by another program, or by this pipeline before a failover or restore of Relevo`,
+      '. Do not reset if another cluster still runs this pipeline, because that would drop its slot',
     );
   if (parseLsn(slot.logEnd) < parseLsn(lsn))
     throw lost('is in an older copy of the database', ifRestored);

@@ -13,8 +13,10 @@ import type {
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
+import { named } from '../../targets/targets.ts';
+import type { ResetPlan, Targeted } from '../../targets/targets.ts';
 import { Capture, STATUS_INTERVAL_MS } from './capture.ts';
-import { describeTable } from './catalog.ts';
+import { describeTable, plainName } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { COMPARE_TIMEOUTS, compare } from './compare.ts';
 import { copyTable, estimateRows } from './copy.ts';
@@ -36,6 +38,7 @@ import { sampler } from './row-sample.ts';
 import type { Selection } from './selection.ts';
 import { CONNECTION, STATE, Session, stateOf } from './session.ts';
 import type { SessionOptions } from './session.ts';
+import { idleSlotWarnings, recordedSlot, requireOwnSlot, unrecorded } from './slot-owner.ts';
 import { BEGIN_ANEW, describeSlot, requireReplication } from './slot.ts';
 
 export const TEMPLATE = `# Copies tables, then follows their changes. PostgreSQL needs wal_level = logical.
@@ -80,7 +83,8 @@ export function create(
   return new PostgresSource(checked(SETTINGS, { slot, ...settings }), context);
 }
 
-class PostgresSource implements Source<Position> {
+class PostgresSource implements Source<Position>, Targeted {
+  readonly targets: Targeted['targets'];
   readonly pollIntervalMs = STATUS_INTERVAL_MS;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
@@ -88,6 +92,12 @@ class PostgresSource implements Source<Position> {
   constructor(settings: z.infer<typeof SETTINGS>, context: ConnectorContext) {
     this.#settings = settings;
     this.#context = context;
+    const tables = settings.tables.concat(settings.outboxTable ?? []);
+    this.targets = named(
+      'reads',
+      'table',
+      tables.map((name) => plainName(name.replace(ONLY, ''))),
+    );
   }
 
   async *read(
@@ -129,7 +139,7 @@ class PostgresSource implements Source<Position> {
 
   check(
     signal: AbortSignal,
-    stored: ReadonlyMap<string, Position> = new Map(),
+    stored?: ReadonlyMap<string, Position>,
   ): Promise<(string | CheckWarning)[]> {
     const { slot: name } = this.#settings;
     return this.#session().use(signal, async (session) => {
@@ -141,6 +151,7 @@ class PostgresSource implements Source<Position> {
       await publish(session, name, tables, 'ROLLBACK');
       const slot = await describeSlot(session, name);
       if (slot?.isLost) throw new FatalError(`the slot ${name} was invalidated. ${BEGIN_ANEW}`);
+      if (stored !== undefined) await requireOwnSlot(session, name, stored.get(LOG));
       const found = [
         `the slot ${name} ${slot ? `keeps ${slot.retained} of the log` : 'does not exist; the first run creates it'}`,
       ];
@@ -151,12 +162,12 @@ class PostgresSource implements Source<Position> {
       const { logger } = this.#context;
       const inspector = new Inspector(selection, {
         session,
-        positions: new Positions(stored),
+        positions: new Positions(stored ?? new Map()),
         logger,
       });
-      if (stored.has(LOG)) await inspector.inspect();
+      if (stored?.has(LOG)) await inspector.inspect();
       const warnings = [
-        ...(await warningsOf(session, selection)),
+        ...(await warningsOf(session, { ...selection, slot: name })),
         ...[...inspector.pending].map(
           ([{ sql }, { cause }]) => `${sql} may need a new copy: ${cause}`,
         ),
@@ -185,7 +196,32 @@ class PostgresSource implements Source<Position> {
   }
 
   reset(): Promise<void> {
+    return this.#drop(this.#settings.slot);
+  }
+
+  planReset(
+    positions: ReadonlyMap<string, Position>,
+    { dropUnrecorded }: { readonly dropUnrecorded: boolean },
+  ): Promise<ResetPlan> {
     const { slot } = this.#settings;
+    return this.#session().use(undefined, async (session) => {
+      const recorded = await recordedSlot(session, slot, positions.get(LOG));
+      const names = [...new Set([recorded ?? slot, slot])];
+      const deletes: string[] = [];
+      for (const name of names) {
+        if (!(await describeSlot(session, name))) continue;
+        if (name !== recorded && !dropUnrecorded) throw unrecorded(name);
+        deletes.push(`replication slot ${name}`);
+      }
+      const execute = async (): Promise<void> => {
+        for (const name of names) await this.#drop(name);
+      };
+      return { deletes, execute };
+    });
+  }
+
+  /** Drops a slot and its publication. */
+  #drop(slot: string): Promise<void> {
     return this.#session().use(undefined, async (session) => {
       const drop = (): Promise<unknown> =>
         session.query('SELECT pg_drop_replication_slot($1)', slot);
@@ -260,8 +296,11 @@ class PostgresSource implements Source<Position> {
   }
 }
 
-async function warningsOf(session: Session, { tables, outbox }: Selection): Promise<string[]> {
-  const warnings: string[] = [];
+async function warningsOf(
+  session: Session,
+  { tables, outbox, slot }: Selection & { readonly slot: string },
+): Promise<string[]> {
+  const warnings = await idleSlotWarnings(session, slot, tables);
   for (const table of tables.filter((each) => each !== outbox)) {
     const { sql, generated } = table;
     if (generated.length > 0)

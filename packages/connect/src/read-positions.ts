@@ -1,0 +1,21 @@
+/** Reads a source's committed positions, without joining its group. */
+import type { Relevo } from '@relevo/client';
+import { POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { readTopic } from './read-topic.ts';
+import { unlessMissing } from './status.ts';
+import { applyPosition } from './worker/source-task.ts';
+
+export async function readPositions(
+  relevo: Relevo,
+  pipelineId: string,
+  signal: AbortSignal,
+): Promise<Map<string, unknown>> {
+  const positions = new Map<string, unknown>();
+  try {
+    for await (const records of readTopic(relevo, pipelineId + POSITIONS_SUFFIX, signal))
+      for (const record of records) applyPosition(record, positions);
+  } catch (error) {
+    unlessMissing(error);
+  }
+  return positions;
+}

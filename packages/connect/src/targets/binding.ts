@@ -1,0 +1,65 @@
+/**
+ * Stores which targets a pipeline's positions belong to. A binding is a record in the pipeline's
+ * status topic, which sources and sinks both have, which `reset` deletes, and in which earlier
+ * releases ignore it.
+ *
+ * A change is a compare-and-set: a worker appends the next version, and reads the topic again. The
+ * first record of the highest version counts. Each has its own key, so compaction keeps that order.
+ */
+import type { Producer, Relevo } from '@relevo/client';
+import { STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { readTopic } from '../read-topic.ts';
+import { unlessMissing } from '../status.ts';
+import { bufferOf } from '../values.ts';
+import type { DatabaseState, Target } from './targets.ts';
+
+const KEY_PREFIX = 'targets/';
+
+export interface Binding {
+  readonly version: number;
+  /** A random id of this record. */
+  readonly id: string;
+  readonly targets: readonly Target[];
+  readonly database?: BoundDatabase | undefined;
+}
+
+export interface BoundDatabase extends Pick<DatabaseState, 'id' | 'tableIds'> {
+  /** Set from when the user accepts a new database until the sink has stored an offset there. */
+  readonly awaitsOffsets: boolean;
+}
+
+/** Undefined if the pipeline has never run, or only with a release that stored no binding. */
+export async function readBinding(
+  relevo: Relevo,
+  pipelineId: string,
+  signal: AbortSignal,
+): Promise<Binding | undefined> {
+  let current: Binding | undefined;
+  try {
+    for await (const records of readTopic(relevo, pipelineId + STATUS_SUFFIX, signal))
+      for (const { key, value } of records) {
+        const isBinding = bufferOf(key ?? '')
+          .toString()
+          .startsWith(KEY_PREFIX);
+        if (!isBinding || value === null) continue;
+        const binding: Binding = JSON.parse(bufferOf(value).toString());
+        if (binding.version > (current?.version ?? 0)) current = binding;
+      }
+  } catch (error) {
+    unlessMissing(error);
+  }
+  return current;
+}
+
+/** Appends a binding. Another worker's may have come first, so read the binding again afterwards. */
+export async function proposeBinding(
+  producer: Producer,
+  pipelineId: string,
+  binding: Binding,
+): Promise<void> {
+  await producer.send({
+    topic: pipelineId + STATUS_SUFFIX,
+    key: KEY_PREFIX + binding.id,
+    value: JSON.stringify(binding),
+  });
+}

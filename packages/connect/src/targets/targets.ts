@@ -1,0 +1,105 @@
+/**
+ * A pipeline's targets are what it reads and writes: tables, collections, topics, URLs and folders.
+ * Its positions are valid only for the targets that they were taken for. This file names the
+ * targets, `binding.ts` stores them, `review.ts` compares them, and `guard.ts` holds a worker to them.
+ */
+import { createHash } from 'node:crypto';
+import type { Pipeline } from '../pipeline/pipeline.ts';
+import { isObject } from '../values.ts';
+
+export interface Target {
+  readonly role: 'reads' | 'writes';
+  /** A `setting` belongs to a custom connector, so we cannot tell whether it names a target. */
+  readonly kind: 'table' | 'collection' | 'topic' | 'URL' | 'path' | 'setting';
+  /** The name is stored and shown, so it must not contain a secret. */
+  readonly name: string;
+}
+
+/** What a sink finds in its database. */
+export interface DatabaseState {
+  /** Tells this database from any other, also from a restored dump. Undefined until the sink has opened it. */
+  readonly id: string | undefined;
+  /** For each table or collection, an id that changes if it is dropped and created again. Empty if it is missing. */
+  readonly tableIds: Readonly<Record<string, string>>;
+  /** The ids of the topics from which a pipeline of this name has written to the database. */
+  readonly topicIds: readonly string[];
+}
+
+/** The extra members of the connectors that come with Relevo. */
+export interface Targeted {
+  readonly targets: readonly Target[];
+  /** Only for a sink that stores its offsets in a database. */
+  readonly database?: {
+    /** Where the sink connects, without a login. One database may have many addresses. */
+    readonly address: string;
+    /** Looks at the database without changing it. `topics` are the sink's input. */
+    inspect(topics: readonly string[], signal: AbortSignal): Promise<DatabaseState>;
+  };
+  /** Only for a source that keeps a replication slot. It is called in place of `reset`. */
+  planReset?(
+    positions: ReadonlyMap<string, unknown>,
+    options: { readonly dropUnrecorded: boolean },
+  ): Promise<ResetPlan>;
+}
+
+export interface ResetPlan {
+  readonly deletes: readonly string[];
+  readonly execute: () => Promise<void>;
+}
+
+/** Undefined for a custom connector, which may have members of the same names for its own purposes. */
+export const targetedOf = ({ kind, connector }: Pipeline): Targeted | undefined =>
+  !kind.includes('.') && hasTargets(connector) ? connector : undefined;
+
+const hasTargets = (connector: object): connector is Targeted => 'targets' in connector;
+
+export const databaseOf = (pipeline: Pipeline): Targeted['database'] =>
+  targetedOf(pipeline)?.database;
+
+export function targetsOf(pipeline: Pipeline): Target[] {
+  const { name, settingDigests = [] } = pipeline;
+  const own =
+    targetedOf(pipeline)?.targets ??
+    named(pipeline.direction === 'sink' ? 'writes' : 'reads', 'setting', settingDigests);
+  if (pipeline.direction === 'sink') return [...named('reads', 'topic', pipeline.topics), ...own];
+  const hasTopicPerTable = own.some(isExact);
+  const { topic = hasTopicPerTable ? `${name}.*` : name } = pipeline;
+  return [...own, ...named('writes', 'topic', [topic])];
+}
+
+export const named = (
+  role: Target['role'],
+  kind: Target['kind'],
+  names: readonly string[],
+): Target[] => names.map((name) => ({ role, kind, name }));
+
+/** Whether another name surely means other data. Another URL or path may lead to the same place. */
+export const isExact = ({ kind }: Target): boolean =>
+  kind === 'table' || kind === 'collection' || kind === 'topic';
+
+/** Names a custom connector's settings, without their values. `redact` hides the known secrets, so a new password is no change. */
+export const settingDigestsOf = (
+  settings: Readonly<Record<string, unknown>>,
+  redact: (text: string) => string,
+): string[] =>
+  Object.entries(settings).map(([name, value]) => `${name} #${digest(redact(textOf(value)))}`);
+
+/** A program may pass functions and live objects as settings. They do not count. */
+function textOf(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map(textOf).join()}]`;
+  if (isObject(value)) return textOf(Object.entries(value));
+  return ['string', 'number', 'boolean'].includes(typeof value) ? String(value) : '';
+}
+
+/** Names a URL without its login. Its path and query may hold a token, so only their digest is kept. */
+export function urlName(url: string): string {
+  const { origin, pathname, search } = new URL(url);
+  return `${origin}/… #${digest(pathname + search)}`;
+}
+
+/** A database's URL without its login and parameters. */
+export const addressOf = (url: string): string => url.replace(/^.*(@|:\/\/)|\?.*/g, '');
+
+/** By default, a digest is long enough to show an edit, and too short to confirm a guessed secret. */
+export const digest = (text: string, length = 4): string =>
+  createHash('sha256').update(text).digest('hex').slice(0, length);
