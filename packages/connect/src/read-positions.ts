@@ -3,19 +3,19 @@ import type { Relevo } from '@relevo/client';
 import { POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { readTopic } from './read-topic.ts';
 import { unlessMissing } from './status.ts';
-import { applyPosition } from './worker/source-task.ts';
+import { SourcePositions } from './worker/source-positions.ts';
 
 export async function readPositions(
   relevo: Relevo,
   pipelineId: string,
   signal: AbortSignal,
 ): Promise<Map<string, unknown>> {
-  const positions = new Map<string, unknown>();
+  const positions = new SourcePositions();
   try {
     for await (const records of readTopic(relevo, pipelineId + POSITIONS_SUFFIX, signal))
-      for (const record of records) applyPosition(record, positions);
+      for (const record of records) positions.apply(record);
   } catch (error) {
     unlessMissing(error);
   }
-  return positions;
+  return positions.all();
 }

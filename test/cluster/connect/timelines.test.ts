@@ -123,6 +123,20 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     await reaches(idsIn('child'), [0, 1]);
   });
 
+  test('a source keeps the partitions of its keys at the new site', async () => {
+    const document = { ...source('grown'), topic: 'grown', partitions: 1 };
+    await sql('CREATE TABLE grown (id int PRIMARY KEY); INSERT INTO grown VALUES (0)');
+    const first = await old.start(document);
+    await old.read('grown', 1);
+    await first.stop();
+    await old.relevo.admin.createPartitions('grown', 4);
+    await (await mirror('grown')).promote();
+    await sql('INSERT INTO grown SELECT generate_series(1, 20)');
+    await next.start(document);
+    const records = await next.read('grown', 21);
+    expect(records.filter(({ partition }) => partition > 0)).toHaveLength(0);
+  });
+
   test('a source goes on at the new site, and stops where its slot has passed it', async () => {
     const document = { ...source('changes'), topic: 'changes' };
     await sql('CREATE TABLE changes (id int PRIMARY KEY); INSERT INTO changes VALUES (1)');

@@ -43,6 +43,8 @@ export interface SourcePipeline extends Common {
   readonly topic: string | undefined;
   /** The partition count of the topics that the pipeline creates. Undefined means the cluster's default. */
   readonly partitions: number | undefined;
+  /** The count of partitions that keys are spread over. Undefined means the count that the source first used. */
+  readonly keyPartitions?: number | undefined;
   /** The registry schemas for keys and values, as SUBJECT@VERSION#MESSAGE. All three parts are optional. */
   readonly encode?: Readonly<Partial<Record<'key' | 'value', string>>> | undefined;
 }
@@ -105,6 +107,7 @@ const WITH_SOURCE = z.strictObject({
   source: CONNECTOR,
   topic: topicName.optional(),
   partitions: count.optional(),
+  keyPartitions: count.optional(),
   encode: ENCODE.optional(),
 });
 const WITH_SINK = z.strictObject({
@@ -174,6 +177,7 @@ export async function buildPipeline(
         connector,
         topic,
         partitions,
+        keyPartitions: settings.keyPartitions,
         encode,
       };
     }

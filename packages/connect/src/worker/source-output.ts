@@ -10,10 +10,16 @@ import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import type { Data, PipelineRecord } from '../pipeline/user-code.ts';
 import { bufferOf } from '../values.ts';
 import { deadLetterOf } from './dead-letters.ts';
+import type { KeyPartitions } from './key-partitions.ts';
 import { SourceEncoder } from './schemas.ts';
 import { ensureTopic } from './topics.ts';
 import type { TopicRules } from './topics.ts';
 import type { Transformer } from './transformer.ts';
+
+interface OutputTopic extends TopicRules {
+  /** The count of partitions that keys are spread over. */
+  readonly keyPartitions: number;
+}
 
 const PREPARER = new RecordPreparer<Data, Data>({ nowMs: Date.now }, {});
 
@@ -33,9 +39,16 @@ export class SourceOutput {
   readonly #admin: Admin;
   readonly #encoder: SourceEncoder;
   readonly #transformer: Transformer | undefined;
-  readonly #topics = new Map<string, TopicRules>();
+  readonly #topics = new Map<string, OutputTopic>();
+  readonly #keys: KeyPartitions;
 
-  constructor(pipeline: SourcePipeline, admin: Admin, transformer: Transformer | undefined) {
+  constructor(
+    pipeline: SourcePipeline,
+    admin: Admin,
+    transformer: Transformer | undefined,
+    keys: KeyPartitions,
+  ) {
+    this.#keys = keys;
     this.#transformer = transformer;
     this.#pipeline = pipeline;
     this.#admin = admin;
@@ -52,12 +65,13 @@ export class SourceOutput {
         const given = completed(this.#pipeline, record, nowMs);
         const result = transformer === undefined ? given : await transformer.run(given);
         if (result === undefined) continue;
-        prepared = partitioned(PREPARER.prepare(result), record);
+        prepared = PREPARER.prepare(result);
       } catch (error) {
         if (transformer?.isInterruption(error)) throw error;
         output.push(this.#deadLetter(record, error));
         continue;
       }
+      const partitionKey = partitionKeyOf(record, prepared);
       const rules = this.#topics.get(prepared.topic) ?? (await this.#create(prepared.topic));
       const encoded =
         rules &&
@@ -72,16 +86,20 @@ export class SourceOutput {
       const problem = rules
         ? problemOf(prepared, rules)
         : `${JSON.stringify(prepared.topic)} is not a topic name`;
+      const key = partitionKey ?? prepared.key;
+      if (rules && key !== null && prepared.partition === undefined)
+        prepared = { ...prepared, partition: keyedPartition(key, rules.keyPartitions) };
       output.push(problem === undefined ? prepared : this.#deadLetter(record, problem));
     }
     return output;
   }
 
-  async #create(topic: string): Promise<TopicRules | undefined> {
+  async #create(topic: string): Promise<OutputTopic | undefined> {
     if (!isTopicName(topic) || topic.startsWith('__')) return undefined;
     const rules = await ensureTopic(this.#admin, topic, this.#pipeline.partitions);
-    this.#topics.set(topic, rules);
-    return rules;
+    const output = { ...rules, keyPartitions: await this.#keys.countFor(topic, rules) };
+    this.#topics.set(topic, output);
+    return output;
   }
 
   #deadLetter(record: SourceRecord, error: unknown): PreparedRecord {
@@ -97,13 +115,13 @@ export class SourceOutput {
   }
 }
 
-function partitioned(
-  prepared: PreparedRecord,
+/** Returns the record's `partitionKey`, unless the transform has changed its key. */
+function partitionKeyOf(
   { key, partitionKey }: SourceRecord,
-): PreparedRecord {
-  if (partitionKey === undefined || !bufferOf(key ?? '').equals(bufferOf(prepared.key ?? '')))
-    return prepared;
-  return { ...prepared, choose: (count) => keyedPartition(partitionKey, count) };
+  transformed: PreparedRecord,
+): string | undefined {
+  if (partitionKey === undefined) return undefined;
+  return bufferOf(key ?? '').equals(bufferOf(transformed.key ?? '')) ? partitionKey : undefined;
 }
 
 function problemOf(record: PreparedRecord, { bytesMax, needsKey }: TopicRules): string | undefined {

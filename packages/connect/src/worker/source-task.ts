@@ -9,10 +9,11 @@ import { defined } from '@relevo/base/assert';
 import type { Admin, Relevo } from '@relevo/client';
 import { SLOW_MS, onAbort, roughSize } from '@relevo/client/internal';
 import type { OwnedPartition, PreparedRecord } from '@relevo/client/internal';
-import type { SinkRecord, SourceBatch } from '../connector.ts';
+import type { SourceBatch } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
-import { bufferOf } from '../values.ts';
+import { KeyPartitions } from './key-partitions.ts';
 import { SourceOutput } from './source-output.ts';
+import { SourcePositions } from './source-positions.ts';
 import { sourceTopics } from './source-topics.ts';
 import type { Task } from './task.ts';
 import { Transformer } from './transformer.ts';
@@ -28,6 +29,13 @@ interface Pending extends Omit<SourceBatch, 'records'> {
   readonly records: readonly PreparedRecord[];
 }
 
+/** What each commit stores beside the records. */
+interface Stored {
+  readonly timelineId: string;
+  readonly positions: SourcePositions;
+  readonly keys: KeyPartitions;
+}
+
 export async function runSource(
   pipeline: SourcePipeline,
   task: Task,
@@ -36,12 +44,18 @@ export async function runSource(
   const { admin } = relevo;
   const timelineId = await checkSourceTimeline(pipeline, task.partition, admin);
   const positions = await restore(task, admin);
+  const keys = new KeyPartitions(pipeline, admin, positions.headers);
+  const stored = { timelineId, positions, keys };
+  const resumed = positions.all();
+  if (resumed.size > 0) await keys.adopt();
+  if (keys.hasChanged) await commit(pipeline, task, [], stored);
   const { activity, report } = task;
   const reading = new AbortController();
   const output = new SourceOutput(
     pipeline,
     admin,
     Transformer.of(pipeline, reading.signal, activity),
+    keys,
   );
   const { pollIntervalMs } = pipeline.connector;
   const expectBatch = (withinMs: number | undefined): void => {
@@ -75,14 +89,14 @@ export async function runSource(
     });
     ended = begun.then(() => {
       [pendingBytes, startedMs] = [0, performance.now()];
-      return commit(pipeline, task, pending.splice(0), timelineId);
+      return commit(pipeline, task, pending.splice(0), stored);
     });
     ended.catch(() => reading.abort());
   };
   try {
     const topics = sourceTopics(relevo, pipeline, reading.signal);
     expectBatch(pollIntervalMs);
-    for await (const batch of pipeline.connector.read(positions, reading.signal, topics)) {
+    for await (const batch of pipeline.connector.read(resumed, reading.signal, topics)) {
       expectBatch(undefined);
       dropLeftOver();
       const bytes = batch.lag?.unit === 'bytes' ? bytesOf(batch) : 0;
@@ -122,23 +136,12 @@ async function commit(
   { deadLetterTopic }: SourcePipeline,
   task: Task,
   batches: readonly Pending[],
-  timelineId: string,
+  { timelineId, positions, keys }: Stored,
 ): Promise<void> {
   const { partition, report, activity } = task;
   const records = batches.flatMap((batch) => batch.records);
-  const positions = new Map(batches.flatMap((batch) => Object.entries(batch.positions ?? {})));
-  const stored = [...positions].map(([key, position]): PreparedRecord => {
-    const value = position === null ? null : JSON.stringify(position);
-    return {
-      topic: partition.topic,
-      partition: 0,
-      choose: undefined,
-      key,
-      value,
-      headers: [],
-      timestamp: Date.now(),
-    };
-  });
+  const changes = new Map(batches.flatMap((batch) => Object.entries(batch.positions ?? {})));
+  const stored = positions.store(partition.topic, changes, keys);
   readPositions(partition);
   if (records.length + stored.length > 0)
     await activity.track(
@@ -156,10 +159,10 @@ async function commit(
   else report.state = 'running';
 }
 
-async function restore(task: Task, admin: Admin): Promise<Map<string, unknown>> {
+async function restore(task: Task, admin: Admin): Promise<SourcePositions> {
   const { partition, finishing: signal } = task;
   const [end] = await admin.listOffsets({ topic: partition.topic, partitions: [0], signal });
-  const positions = new Map<string, unknown>();
+  const positions = new SourcePositions();
   for (task.deps.member.seek(partition, 0); ; await task.idle()) {
     signal.throwIfAborted();
     readPositions(partition, positions);
@@ -168,16 +171,7 @@ async function restore(task: Task, admin: Admin): Promise<Map<string, unknown>> 
   }
 }
 
-function readPositions(partition: OwnedPartition, into?: Map<string, unknown>): void {
+function readPositions(partition: OwnedPartition, into?: SourcePositions): void {
   for (let record; (record = partition.peek()) !== undefined; partition.advance())
-    if (into !== undefined) applyPosition(record, into);
-}
-
-export function applyPosition(
-  { key, value }: Pick<SinkRecord, 'key' | 'value'>,
-  into: Map<string, unknown>,
-): void {
-  const name = bufferOf(key ?? '').toString();
-  if (value === null) into.delete(name);
-  else into.set(name, JSON.parse(bufferOf(value).toString()));
+    into?.apply(record);
 }

@@ -1,11 +1,18 @@
 /** The topics that a pipeline needs. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RelevoError } from '@relevo/client';
-import type { Admin, TopicConfig } from '@relevo/client';
+import type { Admin, DescribedTopic, TopicConfig } from '@relevo/client';
 import { POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { idsOf } from '@relevo/domain/timeline';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
-export interface TopicRules {
+export interface TopicShape {
+  /** The ids that the topic has had through failovers and restores. The last one is current. */
+  readonly ids: readonly string[];
+  readonly partitions: number;
+}
+
+export interface TopicRules extends TopicShape {
   readonly bytesMax: number;
   readonly needsKey: boolean;
 }
@@ -24,6 +31,11 @@ export async function prepareTopics(admin: Admin, pipeline: Pipeline): Promise<v
       .describeTopic(topic)
       .catch((why: Error) => logger.warn('waiting for a topic', { why: why.message }));
 }
+
+export const shapeOf = (described: DescribedTopic): TopicShape => ({
+  ids: idsOf(described),
+  partitions: described.partitions.length,
+});
 
 /** Creates the topic if it is missing. An existing topic keeps its settings, and needs no right to create. */
 export async function ensureTopic(
@@ -44,6 +56,7 @@ export async function ensureTopic(
   });
   const settings = new Map(described.config.map(({ name, value }) => [name, value]));
   return {
+    ...shapeOf(described),
     bytesMax: Math.min(Number(settings.get('max.message.bytes') ?? Infinity), BATCH_BYTES_MAX),
     needsKey: settings.get('cleanup.policy')?.includes('compact') === true,
   };
