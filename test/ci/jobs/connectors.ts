@@ -1,6 +1,6 @@
 /** Beyond the hour: the connectors, with their real systems. */
 import type { Job } from '../job.ts';
-import { WITH_EXAMPLES, chaos, freshTests, tests } from './rows.ts';
+import { BROKERS, WITH_EXAMPLES, chaos, freshTests, tests } from './rows.ts';
 
 /** The folders of these connectors, and what all connectors run on. */
 const about = (...names: string[]): string[] => [
@@ -15,6 +15,11 @@ export const CONNECTORS: readonly Job[] = [
   freshTests('long-files', [275, 0.5], 'long test/cluster/connect/{files,hdfs,own,s3,schemas}', {
     about: about('files', 'objects'),
     needs: ['java', 'micromamba', 'postgresql'],
+  }),
+  tests('long-rotators', [45, 1], 'long test/cluster/connect/rotators', {
+    about: about('files'),
+    needs: ['history'],
+    covers: [...BROKERS, 'test/interop/programs/rotators.mjs'],
   }),
   freshTests('long-postgres', [260, 0.5], 'long test/cluster/connect/postgres', {
     about: about('postgres'),

@@ -146,6 +146,22 @@ test('a writer that stays with the renamed file does not hold up the new one', a
   expect(values).toContain('new');
 });
 
+test.each([
+  ['app.20200707-183213.408507.log', 'rename'],
+  ['app_20250520_1100.log', 'rename'],
+  ['app__2026-01-31_00-00-00.log', 'copy'],
+])('a rotation to %s repeats nothing, although the glob matches that name', async (name, how) => {
+  const { append, at, copyTruncate, once } = folder();
+  append('started\n');
+  expect(await once()).toEqual(['started']);
+  append('a\n');
+  if (how === 'copy') copyTruncate(name);
+  else fs.renameSync(at('app.log'), at(name));
+  append('starting\nb\n');
+  expect(await once()).toEqual(['a', 'starting', 'b']);
+  expect(await once()).toEqual([]);
+});
+
 test('rotations behind a symbolic link are found', async () => {
   const [real, linked] = [folder(), folder()];
   real.append('1\n');

@@ -14,14 +14,8 @@ import type { Content } from './content.ts';
 import { KnownFiles, bySequence } from './known-files.ts';
 import { listFolder, listMatches, oldestFirst } from './listing.ts';
 import type { Listed } from './listing.ts';
-import { logPaths, sortIntoLogs } from './logs.ts';
-import {
-  COMPRESSED,
-  beforeCompression,
-  beforeRotation,
-  originsOf,
-  withoutNumbers,
-} from './names.ts';
+import { logPaths, passedByLinks, sortIntoLogs } from './logs.ts';
+import { COMPRESSED, beforeCompression, beforeRotation, originsOf, seriesOf } from './names.ts';
 import { offsetOf } from './position.ts';
 import type { Position } from './position.ts';
 import { restarted } from './read-chunk.ts';
@@ -137,14 +131,18 @@ export class FileSet {
     // file after we listed the folder.
     if (overwritten() > overwrittenBefore) return this.#scanOnce();
     const byPath = new Map(all.map((file) => [file.path, file]));
+    const positions = this.#known.positions();
+    const passed = passedByLinks(positions, matches, neighbours);
+    const { rotated, strays } = sortIntoLogs(all, logPaths(positions), passed);
+    if (this.#isResumed) this.#known.skipCopiesReadAsTruncations(rotated);
     const members = await this.#known.members(byPath, [...skipped]);
-    const { rotated, strays } = sortIntoLogs(all, logPaths(this.#known.positions()));
     const copies = new Set<string>();
     for (const [path, own] of members) {
+      const current = byPath.get(path);
       const files = (rotated.get(path) ?? [])
+        .filter(({ id }) => id !== current?.id)
         .filter(({ id }) => (this.#known.tails.get(id)?.position.path ?? path) === path)
         .map((file) => ({ ...file, isFollowed: this.#known.tails.has(file.id) }));
-      const current = byPath.get(path);
       await this.#rotate(
         { members: own, rotated: files, current, isResumed: this.#isResumed },
         copies,
@@ -242,7 +240,12 @@ export class FileSet {
         else {
           const cursor = position.cursor && restarted(position.cursor);
           const knownUntilMs = position.knownUntilMs === undefined ? undefined : latestMs(position);
-          await this.#known.follow(tail.id, tail.content, { ...position, cursor, knownUntilMs });
+          await this.#known.follow(tail.id, tail.content, {
+            ...position,
+            cursor,
+            knownUntilMs,
+            size: 0,
+          });
         }
       }
     }
@@ -265,11 +268,10 @@ export class FileSet {
     const newest = new Map(
       known
         .sort((a, b) => a.sequence - b.sequence)
-        .map((each) => [withoutNumbers(each.realPath), latestMs(each)]),
+        .map((each) => [seriesOf(each.realPath), latestMs(each)]),
     );
     const missed = archives.filter(
-      ({ path, modifiedMs }) =>
-        modifiedMs > (newest.get(withoutNumbers(beforeCompression(path))) ?? Infinity),
+      ({ path, modifiedMs }) => modifiedMs > (newest.get(seriesOf(path)) ?? Infinity),
     );
     if (missed.length === 0) return;
     const globs = { ...this.#settings, paths: paths.map((path) => `${path}.gz`), exclude: [] };

@@ -5,6 +5,7 @@ import { openContent } from './content.ts';
 import type { Content } from './content.ts';
 import { createdMs } from './listing.ts';
 import type { Listed } from './listing.ts';
+import { isStamped } from './names.ts';
 import { offsetOf } from './position.ts';
 import type { Position } from './position.ts';
 import { isInPlace } from './rotation.ts';
@@ -92,6 +93,20 @@ export class KnownFiles {
         this.unclaimed.delete(sequence);
         delete this.#changes[sequence];
       }
+    }
+  }
+
+  /**
+   * Earlier releases took pm2's rotation for a truncation without a copy, and began the file anew.
+   * Such a position has an offset of 0 and the old size. Marks that rotation's copy as read.
+   */
+  skipCopiesReadAsTruncations(rotated: ReadonlyMap<string, readonly Listed[]>): void {
+    for (const tail of this.tails.values()) {
+      const { path, cursor, size, knownUntilMs } = tail.position;
+      if (cursor?.offset !== 0 || !cursor.needsHole || !size || !knownUntilMs) continue;
+      const copy = rotated.get(path)?.find(({ modifiedMs }) => modifiedMs >= knownUntilMs);
+      if (copy && isStamped(copy.path) && this.tails.get(copy.id)?.position.path !== path)
+        this.update(tail, { size: 0, knownUntilMs: copy.modifiedMs });
     }
   }
 

@@ -1,9 +1,13 @@
-/** The names that logrotate, Logback, Python and winston give to rotated files. */
+/** The names that logrotate, Logback, Python and the loggers of Node.js give to rotated files. */
 
 export const GZIP: RegExp = /\.gz$/i;
 export const COMPRESSED: RegExp = /\.(gz|bz2|xz|zst|lz4|zip)$/i;
 /** Matches the suffix of a rotated file, as in app.log.1, app.log-20260131 and app-2026-01-31.log. */
 const ROTATION = /[._-]\d[\d._T:-]*$|[._-]\d{4}[\d._T:-]*(?=\.\w+$)/;
+/** Matches the time stamps of pm2 (app__2026-01-31_00-00-00.log) and rotating-file-stream (20260131-0000-01-app.log). */
+const STAMP = /__\d[\d._T:-]*(?=\.log$)|(?<=[/\\])\d{8}-\d{4}-\d{2,3}-(?=[^/\\]+$)/;
+/** Matches any other date in front of a name, as in 2026-01-31-app.log. */
+const LEADING_DATE = /(?<=[/\\])\d{4}[\d._T:-]*[._-](?=[^/\\]+$)/;
 /** Patterns for a rotation number of one, two and three digits, as in app1.log or app.12.log. */
 const NUMBERS = [1, 2, 3].map((digits) => new RegExp(`[._-]?\\d{${digits}}(?=(\\.\\w+)?$)`));
 /** Logback's name for a file that it is about to compress. */
@@ -18,11 +22,16 @@ export interface Origin {
   readonly form: 'same' | 'rotated' | 'numbered';
 }
 
-export const beforeRotation = (path: string): string => path.replace(ROTATION, '');
+export const beforeRotation = (path: string): string =>
+  path.replace(STAMP.test(path) ? STAMP : ROTATION, '');
 export const beforeCompression = (path: string): string =>
   path.replace(COMPRESSED, '').replace(TEMPORARY, '');
-/** Removes the digits from a file's name, so that app-01.log and app-02.log compare as equal. */
-export const withoutNumbers = (path: string): string => path.replace(/\d+(?=[^/\\]*$)/g, '');
+/** What all files of a series have in common, such as app.9.log, app.10.log and app-2026-01-31.log.2.gz. */
+export const seriesOf = (path: string): string =>
+  beforeCompression(path).replace(/[._-]?\d+(?=[^/\\]*$)/g, '');
+/** Whether the name has a time stamp that earlier releases did not take for a rotation. */
+export const isStamped = (path: string): boolean =>
+  [STAMP, LEADING_DATE].some((pattern) => pattern.test(beforeCompression(path)));
 
 /** The paths that the file may have had before a rotation, the most likely one first. */
 export function originsOf(path: string): Origin[] {
@@ -30,7 +39,10 @@ export function originsOf(path: string): Origin[] {
   const origins: Origin[] = [
     { path: stem, form: 'same' },
     { path: beforeRotation(stem), form: 'rotated' },
-    ...NUMBERS.map((number): Origin => ({ path: stem.replace(number, ''), form: 'numbered' })),
+    ...[...NUMBERS, LEADING_DATE].map((number): Origin => ({
+      path: stem.replace(number, ''),
+      form: 'numbered',
+    })),
   ];
   return origins.filter((origin) => origin.path !== path);
 }

@@ -5,6 +5,7 @@
  * - a copy of a file that we are still reading: it is skipped;
  * - the copy ("heir") of a file that is gone or truncated: reading continues in it;
  * - a file that was created and rotated between two scans: it is read from its start;
+ * - the file that the logger has gone on to, as from app.log to app.log.1: it is read from its start;
  * - a file that is older than the pipeline, or unrelated: it is ignored.
  */
 import { FatalError } from '../../errors.ts';
@@ -79,8 +80,15 @@ export class RotationFinder {
     }
     for (const member of members) await this.#refuseUnreadable(member, member === newest);
     if (newest !== undefined) await this.#findMissed(newest);
-    const isByCopy = newest !== undefined && (isInPlace(newest) || newest.position.isCopy === true);
-    return { copies: this.#copies, heirs: this.#heirs, missed: this.#missed, isByCopy };
+    const isByCopy =
+      newest !== undefined &&
+      this.#hasRotated(newest) &&
+      (isInPlace(newest) || newest.position.isCopy === true);
+    // Loggers compress their older files, although an archive may have the later time.
+    const missed = this.#missed.toSorted(
+      (a, b) => Number(GZIP.test(b.path)) - Number(GZIP.test(a.path)),
+    );
+    return { copies: this.#copies, heirs: this.#heirs, missed, isByCopy };
   }
 
   async #heirOf(member: Member): Promise<Rotated | undefined> {
@@ -101,6 +109,8 @@ export class RotationFinder {
         !isInPlace(member) &&
         (file.form === 'same' ? file.modifiedMs >= modifiedMs : file.modifiedMs === modifiedMs);
       if (!isSame && file.modifiedMs <= (knownUntilMs ?? createdMs)) continue;
+      // A file that was complete before ours was created holds earlier lines.
+      if (offset === 0 && !isSame && Math.floor(file.modifiedMs) <= position.bornMs) continue;
       if (!isDistinct && !this.#belongs(file, member)) continue;
       if (!isDistinct && !isInPlace(member) && file.modifiedMs < modifiedMs) continue;
       const content = await this.#open(file);
@@ -112,7 +122,10 @@ export class RotationFinder {
       if (size >= offset && (!cursor || (await content.has(cursor)))) return file;
       // With copytruncate, the copy can be shorter than what we have read: it lacks the lines that
       // were written between the copying and the truncation.
-      const isEarlier = Math.max(writtenMs, content.isPacked ? 0 : file.bornMs) <= modifiedMs;
+      // A copy that is streamed, as by pm2, may be begun before those lines and finished after them.
+      const isEarlier =
+        Math.max(writtenMs, content.isPacked ? 0 : file.bornMs) <= modifiedMs ||
+        (status === 'truncated' && file.bornMs > 0 && file.bornMs < Math.floor(modifiedMs));
       if (status !== 'current' && size < offset && isEarlier && this.#belongs(file, member))
         shorter = file;
     }
@@ -120,14 +133,17 @@ export class RotationFinder {
   }
 
   async #findMissed(newest: Member): Promise<void> {
-    const { position, status, content } = newest;
+    const { position, content } = newest;
     const heir = this.#heirs.get(newest);
     // Positions stored by older releases lack `modifiedMs`, so use the file's current mtime.
     const ownMs = position.modifiedMs ?? (heir ?? (await content?.state()))?.modifiedMs ?? 0;
-    const sinceMs = Math.max(latestMs(position), ownMs, heir?.modifiedMs ?? 0);
-    const hasRotated = heir !== undefined || status !== 'current';
+    const hasRotated = this.#hasRotated(newest);
     for (const file of this.#unexplained()) {
       if (file.modifiedMs <= (position.knownUntilMs ?? 0)) continue;
+      // A logger may write its next file while it compresses the last, so
+      // an archive's time is only compared with those of archives.
+      const isComparable = heir && (GZIP.test(file.path) || !GZIP.test(heir.path));
+      const sinceMs = Math.max(latestMs(position), ownMs, isComparable ? heir.modifiedMs : 0);
       const isMissed = hasRotated && file.modifiedMs >= sinceMs && this.#belongs(file, newest);
       if (!isMissed && COMPRESSED.test(file.path)) continue;
       if (await this.#isCopy(file)) this.#copies.add(file);
@@ -136,7 +152,21 @@ export class RotationFinder {
       // Skip `file` until the next scan.
       else if (!hasRotated && position.cursor && !(await content?.has(position.cursor)))
         this.#copies.add(file);
+      else if (!hasRotated && (await this.#isSuccessor(file, newest))) this.#missed.push(file);
     }
+  }
+
+  #hasRotated(member: Member): boolean {
+    return this.#heirs.has(member) || member.status !== 'current';
+  }
+
+  /** Whether the logger has left the live file as it is, and gone on in `file`, as winston-daily-rotate-file does at `maxSize`. */
+  async #isSuccessor(file: Rotated, { position, content }: Member): Promise<boolean> {
+    if (file.path.replace(/\.\d{1,3}$/, '') !== position.realPath) return false;
+    const live = await content?.state();
+    if (!live?.size || file.bornMs <= position.bornMs || file.modifiedMs <= live.modifiedMs)
+      return false;
+    return (await this.#open(file)) !== undefined;
   }
 
   #unexplained(): Rotated[] {
