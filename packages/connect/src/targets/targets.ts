@@ -62,7 +62,7 @@ export function targetsOf(pipeline: Pipeline): Target[] {
     targetedOf(pipeline)?.targets ??
     named(pipeline.direction === 'sink' ? 'writes' : 'reads', 'setting', settingDigests);
   if (pipeline.direction === 'sink') return [...named('reads', 'topic', pipeline.topics), ...own];
-  const hasTopicPerTable = own.some(isExact);
+  const hasTopicPerTable = own.every(isExact);
   const { topic = hasTopicPerTable ? `${name}.*` : name } = pipeline;
   return [...own, ...named('writes', 'topic', [topic])];
 }
