@@ -40,7 +40,7 @@ test('a topic or a partition of the profile narrows a change only if it is set f
 
   await ok(`profile set exact bootstrap=${address} group.reset-offsets.topic=a`);
   await ok('group reset-offsets g --to 0 --execute --profile exact');
-  expect(await ok('group export g')).toBe('a,0,0\nb,0,2\n');
+  expect(await ok('group export g')).toBe('a,0,0\na,1,0\nb,0,2\n');
 
   await ok('group delete g --profile p');
   expect(await ok('group list')).not.toMatch(/^g /m);
