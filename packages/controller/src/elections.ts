@@ -171,6 +171,8 @@ export interface PartitionChange {
    */
   readonly isHandOver?: boolean;
   readonly wantPreferred?: boolean;
+  /** True if a follower has begun a new, empty copy of the log. Default: false. */
+  readonly hasNewCopy?: boolean;
 }
 
 /**
@@ -219,10 +221,10 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const elrChanged = !sameMembers(elr, image.elr);
   const offlineChanged = !sameMembers(offline, image.offline);
   const isReassigned = assignment !== image && !sameAssignment(assignment, image);
-  // Removing a replica starts a new leader epoch, so that the leader forgets how far that replica
-  // had fetched. The replica deletes its log, so that offset would be wrong if it were added again.
+  // When a replica gives up its log, a new leader epoch makes the leader forget how far that log
+  // had reached. By that offset, the empty replica could otherwise join the ISR (invariant P4).
   const removes = isReassigned && image.replicas.some((id) => !replicas.includes(id));
-  const isNewEpoch = leader !== image.leader || unclean || removes;
+  const isNewEpoch = leader !== image.leader || unclean || removes || change.hasNewCopy === true;
   if (!isrChanged && !elrChanged && !offlineChanged && !isNewEpoch && !isReassigned)
     return undefined;
   return {

@@ -26,7 +26,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { NO_LEADER_EPOCH, partitionEpoch } from '@relevo/base/ids';
+import { NO_BROKER, NO_LEADER_EPOCH, partitionEpoch } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type {
   AlterPartitions,
@@ -190,10 +190,13 @@ export function decideReportReplicas(
     const isOffline = known.offline.includes(brokerId);
     if (records.has(key) || !(isOffline || offline || mayLack)) continue;
     const leaves = offline ? !mayLack : mayLack && othersMayServe(known, brokerId);
+    // An offline replica outside the sets becomes usable by setting its log aside.
+    const isMember = known.isr.includes(brokerId) || known.elr.includes(brokerId);
     const change = changePartition({
       topicId,
       partition,
       image: known,
+      hasNewCopy: !offline && !mayLack && !isMember && known.leader !== NO_BROKER,
       ...(leaves ? withoutReplica(known, brokerId) : {}),
       offline: offline
         ? [...new Set([...known.offline, brokerId])]

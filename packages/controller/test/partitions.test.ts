@@ -121,7 +121,7 @@ describe('a replica whose log cannot be used', () => {
     expect(cluster.show('t')).toBe('(1!) 2* 3 e1 v1');
     cluster.report('t', 1, false);
     expect(cluster.propose('t', [1, 2, 3])).toBe('NONE');
-    expect(cluster.show('t')).toBe('1 2* 3 e1 v3');
+    expect(cluster.show('t')).toBe('1 2* 3 e2 v3');
   });
 
   test('stays offline when its broker registers again, until the broker reports it as usable', () => {
@@ -130,7 +130,17 @@ describe('a replica whose log cannot be used', () => {
     cluster.restart(1);
     expect(cluster.show('t')).toBe('(1!) 2* 3 e1 v1');
     cluster.report('t', 1, false);
-    expect(cluster.show('t')).toBe('(1) 2* 3 e1 v2');
+    expect(cluster.show('t')).toBe('(1) 2* 3 e2 v2');
+  });
+
+  test('starts a leader epoch with its new copy, so that the leader forgets the old one', () => {
+    const cluster = withTopic();
+    cluster.report('t', 3);
+    expect(cluster.show('t')).toBe('1* 2 (3!) e0 v1');
+    cluster.report('t', 3, false);
+    expect(cluster.show('t')).toBe('1* 2 (3) e1 v2');
+    cluster.report('t', 3, false);
+    expect(cluster.show('t')).toBe('1* 2 (3) e1 v2');
   });
 
   test('is replaced by one that left the in-sync set when that fell below the minimum', () => {

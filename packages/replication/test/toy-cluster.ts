@@ -364,7 +364,9 @@ export class ToyCluster {
     broker.log.sync();
     broker.highWatermark = 0;
     broker.checkpoint = 0;
-    this.#publish({ offline: offline.filter((each) => each !== self) });
+    // As the controller does, start a new epoch, so that the leader forgets the end of the old log.
+    const leaderEpoch = (this.truth.leaderEpoch + 1) as LeaderEpoch;
+    this.#publish({ offline: offline.filter((each) => each !== self), leaderEpoch });
     this.#become(broker);
   }
 

@@ -444,8 +444,8 @@
   edits:
     - file: controller/src/elections.ts
       right: |-
-        const isNewEpoch = leader !== image.leader || unclean || removes;
+        const isNewEpoch = leader !== image.leader || unclean || removes || change.hasNewCopy === true;
       wrong: |-
-        const isNewEpoch = leader !== image.leader || unclean;
+        const isNewEpoch = leader !== image.leader || unclean || change.hasNewCopy === true;
   caughtBy: { scenario: drills, profile: removed-and-added, seed: 1 }
   says: K6

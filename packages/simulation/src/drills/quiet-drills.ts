@@ -2,6 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
+import { check } from '../cluster/run.ts';
 import { QUIET_INJURIES, injureQuiet } from '../faults/quiet-injuries.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
@@ -18,6 +19,11 @@ export const QUIET_DRILLS: Readonly<Record<string, DrillScript>> = {
   'quiet-successor': { ...STAGE, run: (drill) => failoverAfterDamage(drill, 2) },
   'quiet-follower': { ...STAGE, run: (drill) => failoverAfterDamage(drill, 0) },
   'quiet-retention': { ...STAGE, run: retention },
+  'quiet-new-copy': {
+    ...STAGE,
+    settings: { ...STAGE.settings, 'log.scrub.interval.ms': '1000' },
+    run: newCopyWhileCutOff,
+  },
 };
 
 const replicaOn = ({ cluster }: Drill, id: number): Partition =>
@@ -62,6 +68,27 @@ async function failoverAfterDamage(drill: Drill, damaged: number): Promise<void>
   await drill.boot(1);
   await drill.untilInSync(REPLICAS.length);
   await untilHealed(drill);
+}
+
+/**
+ * A follower loses its log and begins a new copy, but cannot reach its leader. The end that it
+ * reported for the old log must not bring it back into the in-sync set (invariant P4).
+ */
+async function newCopyWhileCutOff(drill: Drill): Promise<void> {
+  await drill.createTopic(REPLICAS);
+  await untilClosed(drill);
+  const heal = drill.cut(1, 2);
+  drill.expectLosses();
+  injureQuiet(drill.cluster, 2, replicaOn(drill, 2), 'lost directory', drill.prng);
+  await drill.untilInSync(2);
+  await drill.until('the new copy is usable', () => {
+    const topic = drill.cluster.image.topicsByName.get(TOPIC);
+    return topic?.partitions[0]?.offline.length === 0;
+  });
+  await drill.world.sleep(2_000);
+  check(!drill.partition.isr.includes(2), 'P4: a replica with an empty log is in sync');
+  heal();
+  await drill.untilWhole();
 }
 
 /** Retention must delete expired records even if the idle replicas have closed their files. */
