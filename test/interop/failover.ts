@@ -1,5 +1,5 @@
 /** Cases about brokers that are killed while a client writes and reads. */
-import { expect } from 'vitest';
+import { expect, onTestFailed } from 'vitest';
 import { DEADLINE_MS, until } from '../lib/wait.ts';
 import { untilHandedBack } from '../lib/workload.ts';
 import { Member, missingIn } from './member.ts';
@@ -19,6 +19,10 @@ export async function outlivesBrokers(stage: Stage): Promise<void> {
   const members = await Promise.all(
     [1, 2].map(() => Member.join(stage.start(), { topic, group, protocol })),
   );
+  // The test's own time limit may come before that of a request, and would name nothing.
+  onTestFailed(() => {
+    for (const { program } of [stage, ...members]) console.error(`A log ends: ${program.errors}`);
+  });
   const sent: string[] = [];
   const write = async (): Promise<void> => {
     for (let round = 0; round < ROUNDS; round++) {
