@@ -110,7 +110,7 @@ describe.skipIf(postgresPrograms() === undefined)('a topic of changes that grows
       await stage.relevo.admin.createPartitions(topic, 5);
       await update('kept');
       const records = await stage.read(topic, 100);
-      expect(new Set(records.map(({ key, partition }) => `${key} ${partition}`)).size).toBe(50);
+      expect(new Set(records.map(({ key, partition }) => [key, partition].join())).size).toBe(50);
       await worker.stop();
       await update('kept');
       await runEarlier(150);
