@@ -115,6 +115,22 @@ export function unitOfSetting(name: string): Unit | undefined {
   return /\.bytes\b|\.buffer\.size$|\.throttled\.rate$/.test(name) ? 'bytes' : undefined;
 }
 
+/**
+ * Converts a setting's value to Kafka's format: `1h` to 3600000, or `by_duration:1h` to
+ * `by_duration:PT3600S`. Undefined if the value begins like a duration or size, but is none.
+ */
+export function parseSettingValue(name: string, value: string): string | undefined {
+  const [, age = ''] = /^by_duration:(\d.*)/.exec(value) ?? [];
+  const ageMs = parseDuration(age);
+  if (ageMs !== undefined) return `by_duration:PT${ageMs / 1000}S`;
+  const unit = unitOfSetting(name);
+  // Plain integers are passed on as text, because Kafka's 64-bit values may not fit a double.
+  if (unit === undefined || /^\s*[+-]?\d+\s*$/.test(value)) return value;
+  const number = parseQuantity(value, unit);
+  if (number !== undefined) return String(number);
+  return /^\d/.test(value) ? undefined : value;
+}
+
 /** 1234 → "1.2 s"; 93_600_000 → "1 d 2 h" */
 export function durationText(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)} ms`;

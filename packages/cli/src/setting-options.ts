@@ -1,5 +1,5 @@
 /** Parsers of the repeatable options --config and --unset. */
-import { examplesOf, parseDuration, parseQuantity, unitOfSetting } from '@relevo/base/quantities';
+import { examplesOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
 import { usageError } from './exit-codes.ts';
 
 export type Settings = Readonly<Record<string, string>>;
@@ -14,18 +14,11 @@ export const settingParser =
     return { ...earlier, [name]: kafkaValue(name, text.slice(at + 1)) };
   };
 
-/** Converts a setting's value to Kafka's format: `1h` to 3600000, or `by_duration:1h` to `by_duration:PT3600S`. */
 function kafkaValue(name: string, value: string): string {
-  const [, age = ''] = /^by_duration:(\d.*)/.exec(value) ?? [];
-  const ageMs = parseDuration(age);
-  if (ageMs !== undefined) return `by_duration:PT${ageMs / 1000}S`;
-  const unit = unitOfSetting(name);
-  // Plain integers are passed on as text, because Kafka's 64-bit values may not fit a double.
-  if (unit === undefined || /^\s*[+-]?\d+\s*$/.test(value)) return value;
-  const number = parseQuantity(value, unit);
-  if (number !== undefined) return String(number);
-  if (!/^\d/.test(value)) return value;
-  throw usageError(`--config ${name}=${value}: use a whole number, or ${examplesOf(unit)}`);
+  const parsed = parseSettingValue(name, value);
+  if (parsed !== undefined) return parsed;
+  const examples = examplesOf(unitOfSetting(name) ?? 'ms');
+  throw usageError(`--config ${name}=${value}: use a whole number, or ${examples}`);
 }
 
 export const collect = (text: string, earlier: readonly string[]): readonly string[] => [
