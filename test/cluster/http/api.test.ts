@@ -407,6 +407,7 @@ describe('queues', () => {
     expect((await redrive({})).json).toEqual({
       topics: [{ topic: 'mails', count: 3 }],
       isComplete: true,
+      ends: expect.any(Array),
     });
     await redrive({ group: 'typo', execute: true });
     expect((await api.send('GET /v1/groups/typo.redrive')).status).toBe(404);

@@ -38,12 +38,20 @@ const settling = {
       .max(500)
       .optional()
       .describe('Only those at these places in the dead-letter topic, if they still wait.'),
+    ends: z
+      .array(offset)
+      .optional()
+      .describe('From a preview: only those that it has counted, and none that came later.'),
     limit: z.int().min(1).optional(),
     execute,
   }),
   output: z.object({
     topics: z.array(z.object({ topic: string, count: number })),
     isComplete: boolean.describe('False: the limit or the time was reached, so there may be more.'),
+    ends: z
+      .array(number)
+      .optional()
+      .describe('In a preview: for each partition, the offset before which it has counted.'),
   }),
 };
 

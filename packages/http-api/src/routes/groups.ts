@@ -218,8 +218,16 @@ export const GROUP_ROUTES = {
           z.strictObject({ offset }),
           z.strictObject({ timestamp: offset }),
           z.strictObject({ shiftBy: z.int() }),
+          z
+            .strictObject({
+              offsets: z.array(z.strictObject({ topic: name, partition: index, offset })).min(1),
+            })
+            .describe('An offset for each partition, such as those of a preview.'),
         ],
-        { error: 'must be "earliest", "latest", {"offset":N}, {"timestamp":MS} or {"shiftBy":N}' },
+        {
+          error:
+            'must be "earliest", "latest", {"offset":N}, {"timestamp":MS}, {"shiftBy":N} or {"offsets":[…]}',
+        },
       ),
       execute,
     }),

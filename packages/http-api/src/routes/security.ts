@@ -40,6 +40,9 @@ export const SECURITY_ROUTES = {
           version: string,
           broker: number.describe('The one that answers.'),
           brokers: z.array(z.object({ id: number, url: string })),
+          commandOptions: string.describe(
+            'The options with which the command `relevo` reaches this broker, quoted for a shell.',
+          ),
         })
         .optional()
         .describe('Missing: log in first.'),

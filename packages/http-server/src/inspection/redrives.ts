@@ -50,6 +50,8 @@ export interface Redrive extends Selection {
   /** Dead-letter records are resent only to topics that the group consumes, or that are listed here. */
   readonly to?: readonly string[] | undefined;
   readonly discards?: boolean;
+  /** For each partition, the offset at which to stop. Partitions beyond the list are left alone. */
+  readonly ends?: readonly number[] | undefined;
   readonly limit?: number | undefined;
   readonly execute: boolean;
 }
@@ -58,6 +60,8 @@ export interface Redriven {
   readonly topics: readonly { readonly topic: string; readonly count: number }[];
   readonly withheld?: Redriven['topics'];
   readonly isComplete: boolean;
+  /** In a preview: for each partition, the offset before which it has counted. */
+  readonly ends?: readonly number[];
 }
 
 export interface RedrivesDeps extends RetryDeps {
@@ -104,11 +108,16 @@ export class Redrives {
     const id = positionGroup(topic, request.group);
     access.check(caller, 'commitOffsets', 'transactionalId', id);
     access.check(caller, 'commitOffsets', 'group', id);
+    const progress = { settled: 0 };
     return access.audited(
       caller,
       request.discards === true ? 'discardDeadLetters' : 'redrive',
       request,
-      this.#inTurn(id, () => this.#execute(caller, topic, id, request)).catch(explain),
+      this.#inTurn(id, () => this.#execute(caller, topic, request, progress))
+        .catch(explain)
+        .catch((cause: unknown) => {
+          throw withProgress(cause, request, progress.settled);
+        }),
     );
   }
 
@@ -134,10 +143,11 @@ export class Redrives {
   async #execute(
     caller: Caller,
     topic: LiveTopic,
-    transactionalId: string,
     request: Redrive,
+    progress: { settled: number },
   ): Promise<Redriven> {
     const { transactions } = this.#deps;
+    const transactionalId = positionGroup(topic, request.group);
     const init = {
       transactionalId,
       timeoutMs: Math.min(TRANSACTION_MS, transactions.defaultTimeoutMs),
@@ -176,6 +186,7 @@ export class Redrives {
         throw error;
       }
       await end('commit');
+      for (const { length } of step.values()) progress.settled += length;
     });
     // Read the redrive's committed offsets, only because that read waits for the last transaction's
     // commit marker. The next summary of dead letters then reflects this redrive.
@@ -212,7 +223,8 @@ export class Redrives {
       }
       isComplete &&= steps.isDone;
     }
-    return { ...targets.counts, isComplete };
+    const ends = backlogs.map(({ scan }) => scan.to);
+    return { ...targets.counts, isComplete, ...(write === undefined && { ends }) };
   }
 
   async #targets({ group, discards, to = [] }: Redrive): Promise<RedriveTargets> {
@@ -260,11 +272,24 @@ export class Redrives {
     }
   }
 
-  #backlogs(topic: LiveTopic, { group, execute }: Redrive): Promise<Backlog[]> {
-    return withRetries(this.#deps, () =>
+  async #backlogs(topic: LiveTopic, { group, execute, ends }: Redrive): Promise<Backlog[]> {
+    const backlogs = await withRetries(this.#deps, () =>
       backlogsOf(this.#deps, topic, group, { requireStable: execute }),
     );
+    if (ends === undefined) return backlogs;
+    return backlogs.map(({ position, scan }) => ({
+      position,
+      scan: { ...scan, end: Math.min(scan.end, ends[scan.partition] ?? 0) },
+    }));
   }
+}
+
+/** Adds to the error of a redrive what its earlier transactions have done, because that stays done. */
+function withProgress(cause: unknown, { discards }: Redrive, settled: number): unknown {
+  if (settled === 0 || !(cause instanceof ApiError)) return cause;
+  const letters = settled === 1 ? '1 dead letter was' : `${settled} dead letters were`;
+  const done = `before that, ${letters} ${discards === true ? 'discarded' : 'sent back'}`;
+  return new ApiError(cause.code, `${cause.message}; ${done}`, { cause });
 }
 
 function explain(cause: unknown): never {

@@ -83,6 +83,11 @@ export const groupHandlers = ({
 function targetOf(to: CheckedInput<'resetGroup'>['to']): ResetTarget {
   if (typeof to === 'string') return { kind: to };
   if ('offset' in to) return { kind: 'offset', offset: to.offset };
+  if ('offsets' in to)
+    return {
+      kind: 'exact',
+      offsets: to.offsets.map((at) => ({ ...at, leaderEpoch: -1, metadata: '' })),
+    };
   return 'shiftBy' in to
     ? { kind: 'shift', by: to.shiftBy }
     : { kind: 'time', timestampMs: to.timestamp };

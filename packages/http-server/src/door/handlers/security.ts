@@ -1,7 +1,10 @@
 import { defined } from '@relevo/base/assert';
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { shellOption } from '@relevo/base/shell-words';
 import { VERSION } from '@relevo/base/version';
 import type { Output } from '@relevo/http-api/api';
 import type { SECURITY_ROUTES } from '@relevo/http-api/routes/security';
+import { mechanismsOf, securityOf } from '@relevo/node/config/listener-security';
 import { userOf } from '@relevo/services/core/caller';
 import type { Applicant } from '@relevo/services/security/logins';
 import { aclRecord, checkCanMatch, memberRecord } from '@relevo/services/security/security-records';
@@ -20,6 +23,7 @@ export function securityHandlers(deps: HttpDoorDeps): Handlers<typeof SECURITY_R
         version: VERSION,
         broker: config['node.id'],
         brokers: brokerUrls(deps),
+        commandOptions: commandOptionsFor(deps, userOf(caller.principal)),
       },
     }),
     createSession: async (_, { login }) =>
@@ -57,6 +61,22 @@ export function securityHandlers(deps: HttpDoorDeps): Handlers<typeof SECURITY_R
         securityAdmin.deletionOf([user], state),
       ),
   };
+}
+
+/** The connection options of the command line for this broker. They hold no secret. */
+function commandOptionsFor({ config }: HttpDoorDeps, user: string): string {
+  const listeners = config['advertised.grpc'];
+  const forClients = listeners.find((one) => one.listener !== config['inter.broker.listener.name']);
+  const { listener, address } = defined(forClients ?? listeners[0], 'a gRPC listener');
+  const { hasTls, login } = securityOf(config, listener);
+  // Where tokens are accepted, the user may have no password.
+  const hasPassword =
+    login === 'sasl' && user !== ANONYMOUS_NAME && !mechanismsOf(config).includes('OAUTHBEARER');
+  return [
+    shellOption('bootstrap', address),
+    ...(hasTls ? ['--tls'] : []),
+    ...(hasPassword ? [shellOption('user', user)] : []),
+  ].join(' ');
 }
 
 function loginsFor(
