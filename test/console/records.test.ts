@@ -109,14 +109,14 @@ test('pages go back from the newest record or from an end time', async () => {
   await expectKeys('k2', 'k1', 'k0');
   const inTokyo = (n: number) =>
     new Date(minute + (9 * 60 + n) * 60_000).toISOString().slice(0, 16);
-  await submit(page, { 'End time': inTokyo(2) }, 'Show');
+  await submit(page, { 'End time (Asia/Tokyo)': inTokyo(2) }, 'Show');
   await expectKeys('k1', 'k0');
   await page.getByLabel('From').selectOption('A time');
-  await submit(page, { 'Local time': inTokyo(1) }, 'Show');
+  await submit(page, { 'Local time (Asia/Tokyo)': inTokyo(1) }, 'Show');
   await expectKeys('k1');
   await visit(page, 'Search');
   await see(page, 'Fill in at least one filter');
-  await submit(page, { Text: 'k', 'End time': inTokyo(1) }, 'Search');
+  await submit(page, { Text: 'k', 'End time (Asia/Tokyo)': inTokyo(1) }, 'Search');
   await expectKeys('k0');
 });
 

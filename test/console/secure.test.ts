@@ -110,6 +110,8 @@ test('a wrong password is refused, and a pasted token logs in', async () => {
   });
   await submit(page, { Token }, 'Log in');
   await see(page, 'from-the-provider');
+  await visit(page, 'Transactions');
+  await see(page, /^relevo transaction find-hanging --bootstrap \S+ --tls$/);
   await page.close();
 });
 

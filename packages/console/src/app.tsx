@@ -5,7 +5,7 @@ import { learnBrokers } from './api/brokers.ts';
 import { asError } from './api/call.ts';
 import { token, usesCertificate } from './api/credentials.ts';
 import { onCluster, onGroup, onTopic, SessionContext, useMay } from './api/rights.ts';
-import { useQuery } from './api/use-query.ts';
+import { OutageContext, useQuery } from './api/use-query.ts';
 import { Page } from './components/layout.tsx';
 import { Empty, Loaded, Needs } from './components/states.tsx';
 import { usePath } from './lib/router.ts';
@@ -52,13 +52,18 @@ export function App(): VNode {
     );
   }
   return (
-    <SessionContext.Provider value={session}>
-      <Shell session={session} isConnected={heartbeat.error === undefined}>
-        <View
-          key={path.slice(0, path[0] === 'operations' || path[0] === 'security' ? 1 : 2).join('/')}
-          path={path}
-        />
-      </Shell>
+    // If another cluster answers at the same address, the key closes the dialog that was opened for the first.
+    <SessionContext.Provider key={session.clusterId} value={session}>
+      <OutageContext.Provider value={heartbeat.error}>
+        <Shell session={session} isConnected={heartbeat.error === undefined}>
+          <View
+            key={path
+              .slice(0, path[0] === 'operations' || path[0] === 'security' ? 1 : 2)
+              .join('/')}
+            path={path}
+          />
+        </Shell>
+      </OutageContext.Provider>
     </SessionContext.Provider>
   );
 }

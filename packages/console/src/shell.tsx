@@ -34,6 +34,9 @@ export function Shell({
           <Icon name="logo" />
           Relevo<small>{session.version}</small>
         </a>
+        <p class="cluster-name">
+          <small>Cluster</small> <b>{session.clusterId}</b>
+        </p>
         <Sections />
         <div class="session">
           <div>

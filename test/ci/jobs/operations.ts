@@ -45,7 +45,7 @@ export const OPERATIONS: readonly Job[] = [
     needs: ['apt'],
     covers: ['test/cluster/observability', 'deploy/observability'],
   }),
-  tests('console', [350, 1], 'console', {
+  tests('console', [390, 1], 'console', {
     about: [
       'packages/{console,http-api}/',
       'packages/http-server/src/inspection/',

@@ -8,6 +8,8 @@ export type Session = NonNullable<Output<'describeSession'>['session']>;
 
 export const SessionContext = createContext<Session | undefined>(undefined);
 
+export const useClusterName = (): string | undefined => useContext(SessionContext)?.clusterId;
+
 export const onCluster = (action: Action): Right => ({
   action,
   type: 'cluster',

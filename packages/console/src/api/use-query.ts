@@ -1,5 +1,6 @@
 import type { Input, Output } from '@relevo/http-api/api';
-import { useLayoutEffect, useState } from 'preact/hooks';
+import { createContext } from 'preact';
+import { useContext, useLayoutEffect, useState } from 'preact/hooks';
 import { Store, useStore } from '../lib/store.ts';
 import { ApiError, asError, call, isForbidden, isPassing, pause } from './call.ts';
 import { token } from './credentials.ts';
@@ -13,14 +14,19 @@ const ANSWERS_MAX = 50;
 /** The state of an API request. It is loading if neither field is set. After an error, `data` is the last answer. */
 export interface Query<Data> {
   readonly data?: Data | undefined;
+  /** When `data` arrived, by the browser's clock. */
+  readonly answeredMs?: number | undefined;
   readonly error?: Error | undefined;
 }
+
+/** The heartbeat's error while no broker answers. It marks all polled data as old, without waiting for each query to fail. */
+export const OutageContext = createContext<Error | undefined>(undefined);
 
 export const isMissing = ({ error }: Query<unknown>): boolean =>
   error instanceof ApiError && error.status === 404;
 
 /** Caches recent answers, so that a view that the user returns to shows its data at once. */
-const answers = new Map<string, unknown>();
+const answers = new Map<string, Query<unknown>>();
 /** The requests in flight. Components that make the same query share one. */
 const running = new Map<string, Promise<unknown>>();
 const generation = new Store(0);
@@ -48,8 +54,8 @@ export function useQuery<Route extends Name>(
       while (isWanted) {
         const startMs = performance.now();
         try {
-          const data = await shared(key, () => call(name, given));
-          if (isWanted) setState({ key, data });
+          const answer = await shared(key, () => call(name, given));
+          if (isWanted) setState({ key, ...answer });
           failingSinceMs = undefined;
           if (everyMs === 0) return;
           // A cluster that answers slowly is asked less often.
@@ -59,8 +65,7 @@ export function useQuery<Route extends Name>(
           const willPass = isPassing(error);
           const isQuiet = willPass && performance.now() - failingSinceMs < QUIET_MS;
           if (!willPass) answers.delete(key);
-          if (isWanted && !isQuiet)
-            setState({ key, data: answers.get(key), error: asError(error) });
+          if (isWanted && !isQuiet) setState({ key, ...answers.get(key), error: asError(error) });
           if (isForbidden(error) || (everyMs === 0 && !willPass)) return;
           await pause(isQuiet ? RETRY_MS : QUIET_MS);
         }
@@ -71,15 +76,17 @@ export function useQuery<Route extends Name>(
     return () => void (isWanted = false);
   }, [key, everyMs, useStore(generation)]);
 
-  return (state.key === key ? state : { data: answers.get(key) }) as Query<Output<Route>>;
+  const query = (state.key === key ? state : (answers.get(key) ?? {})) as Query<Output<Route>>;
+  const outage = useContext(OutageContext);
+  return outage && input !== undefined && everyMs > 0 ? { ...query, error: outage } : query;
 }
 
-async function shared(key: string, request: () => Promise<unknown>): Promise<unknown> {
+async function shared(key: string, request: () => Promise<unknown>): Promise<Query<unknown>> {
   const answer = running.get(key) ?? request().finally(() => running.delete(key));
   running.set(key, answer);
-  const data = await answer;
+  const query = { data: await answer, answeredMs: Date.now() };
   answers.delete(key);
-  answers.set(key, data);
+  answers.set(key, query);
   for (const old of [...answers.keys()].slice(0, -ANSWERS_MAX)) answers.delete(old);
-  return data;
+  return query;
 }

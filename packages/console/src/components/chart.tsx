@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
-import { clock, UNKNOWN } from '../lib/format.ts';
+import { clock, UNKNOWN, zoneAt } from '../lib/format.ts';
 import { useStore } from '../lib/store.ts';
 import { colorOf, theme } from '../lib/theme.ts';
 import { useWidth } from '../lib/use-width.ts';
@@ -48,7 +48,15 @@ export function Chart(props: ChartProps): VNode {
     );
   });
   return (
-    <Card title={title} actions={legend}>
+    <Card
+      title={title}
+      actions={
+        <>
+          {legend}
+          <small>{zoneAt(Date.now())}</small>
+        </>
+      }
+    >
       <div class="chart" ref={box} role="img" aria-label={`${title} over time`}>
         {!hasData && <p>Waiting for measurements…</p>}
       </div>

@@ -2,11 +2,12 @@
 import type { Right } from '@relevo/base/rights';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { describeRight, useMay } from '../api/rights.ts';
+import { describeRight, useClusterName, useMay } from '../api/rights.ts';
 import { refresh } from '../api/use-query.ts';
 import { plural } from '../lib/format.ts';
 import { usePath } from '../lib/router.ts';
 import { Store, useStore } from '../lib/store.ts';
+import { useRepeatGuard } from '../lib/use-repeat-guard.ts';
 import { visible } from '../lib/visible.ts';
 import { Field, fieldsOf, useSubmit, type Fields } from './fields.tsx';
 import type { Parent } from './layout.tsx';
@@ -46,7 +47,7 @@ function Warnings({ done, warnings = [] }: Outcome): VNode {
   return (
     <dialog ref={dialog} aria-labelledby="warnings-title" onClose={() => warned.set(undefined)}>
       <form class="stack">
-        <h2 id="warnings-title">Done, with {plural(warnings.length, 'warning')}</h2>
+        <Heading id="warnings-title">Done, with {plural(warnings.length, 'warning')}</Heading>
         <p>{done}</p>
         {warnings.map((warning) => (
           <Notice key={warning} tone="warning">
@@ -60,6 +61,17 @@ function Warnings({ done, warnings = [] }: Outcome): VNode {
         </div>
       </form>
     </dialog>
+  );
+}
+
+function Heading({ id, children }: Parent & { id: string }): VNode {
+  return (
+    <hgroup id={id}>
+      <h2>{children}</h2>
+      <p class="muted">
+        Cluster <b>{useClusterName()}</b>
+      </p>
+    </hgroup>
   );
 }
 
@@ -94,16 +106,20 @@ interface DialogProps extends Parent {
   readonly verb: string;
   /** For a destructive change: the name that the user must type. */
   readonly confirm?: string | undefined;
-  /** Makes the change, and resolves to a message about it. If that is undefined, the dialog stays open. */
+  /** Makes the change, and resolves to a message about it. If that is undefined, the dialog stays open for its next step. */
   readonly run: (fields: Fields) => Promise<string | Outcome | undefined>;
-  readonly onEdit?: () => void;
+  readonly onEdit?: (fields: Fields) => void;
 }
 
 export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogProps): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const [typed, setTyped] = useState('');
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  useLayoutEffect(() => setTyped(''), [confirm]);
+  const [step, setStep] = useState(0);
+  const guard = useRepeatGuard(step);
+  useLayoutEffect(() => setTyped(''), [confirm, step]);
+  // Each step takes the focus off the button, so that the key that began it does not also end it.
+  useLayoutEffect(() => dialog.current?.querySelector<HTMLElement>('.preview')?.focus(), [step]);
   const close = (): void => {
     if (dialog.current === null) return;
     dialog.current.close();
@@ -111,7 +127,7 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   };
   const { onSubmit, isBusy, error } = useSubmit(async (fields) => {
     const done = await run(fields);
-    if (done === undefined) return;
+    if (done === undefined) return setStep(step + 1);
     close();
     if (typeof done === 'string') toast.set(done);
     else if (done.warnings) warned.set(done);
@@ -120,26 +136,37 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   });
   // Inputs are disabled during a submit, and so lose the focus. Restore it after an error.
   useLayoutEffect(() => {
-    if (error) dialog.current?.querySelector('input')?.focus();
+    if (!error) return;
+    dialog.current?.querySelector('input')?.focus();
+    // A part of the change may have been made.
+    refresh();
   }, [error]);
-  const isConfirmed = confirm === undefined || asShown(typed) === asShown(confirm);
+  const isConfirmed =
+    confirm === undefined || (typed !== '' && asShown(typed) === asShown(confirm));
   return (
     <dialog
       ref={dialog}
       aria-labelledby="dialog-title"
       onClose={close}
       onCancel={(event) => isBusy && event.preventDefault()}
+      {...guard}
     >
       <form
         class="stack"
         onSubmit={onSubmit}
         onInput={(event) => setTyped(fieldsOf(event.currentTarget)('confirm'))}
       >
-        <h2 id="dialog-title">{title}</h2>
-        <fieldset class="stack" disabled={isBusy} onInput={onEdit}>
+        <Heading id="dialog-title">{title}</Heading>
+        <fieldset
+          class="stack"
+          disabled={isBusy}
+          onInput={({ currentTarget: { form } }) => form && onEdit?.(fieldsOf(form))}
+        >
           {children}
         </fieldset>
-        {confirm !== undefined && <Field name="confirm" label={`Type "${confirm}" to confirm`} />}
+        {confirm !== undefined && (
+          <Field key={step} name="confirm" label={`Type "${confirm}" to confirm`} />
+        )}
         {error && <Notice tone="bad">{error}</Notice>}
         <div class="actions">
           <button type="button" disabled={isBusy} onClick={close}>
@@ -159,9 +186,13 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
 }
 
 interface PreviewProps<Plan> extends Omit<DialogProps, 'run' | 'onEdit'> {
-  readonly run: (fields: Fields, execute: boolean) => Promise<Plan>;
+  readonly preview: (fields: Fields) => Promise<Plan>;
   readonly show: (plan: Plan) => VNode;
-  readonly done: (plan: Plan) => string;
+  /**
+   * Carries out this plan and no other, and resolves to a message about it. If the plan no longer
+   * fits the cluster, it changes nothing and resolves to undefined.
+   */
+  readonly execute: (plan: Plan, fields: Fields) => Promise<string | undefined>;
 }
 
 /** A dialog that previews a change before it makes it. Editing a field discards the preview. */
@@ -169,27 +200,37 @@ export function PreviewDialog<Plan>({
   title,
   verb,
   confirm,
-  run,
+  preview,
   show,
-  done,
+  execute,
   children,
 }: PreviewProps<Plan>): VNode {
-  const [plan, setPlan] = useState<Plan | undefined>(undefined);
+  const [shown, setShown] = useState<{ plan: Plan; isRenewed: boolean } | undefined>(undefined);
   const step = async (fields: Fields): Promise<string | undefined> => {
-    if (plan) return done(await run(fields, true));
-    setPlan(await run(fields, false));
-    return undefined;
+    const done = shown && (await execute(shown.plan, fields));
+    if (done === undefined)
+      setShown({ plan: await preview(fields), isRenewed: shown !== undefined });
+    return done;
   };
   return (
     <Dialog
       title={title}
-      verb={plan ? verb : 'Preview'}
-      confirm={plan ? confirm : undefined}
+      verb={shown ? verb : 'Preview'}
+      confirm={shown && confirm}
       run={step}
-      onEdit={() => setPlan(undefined)}
+      onEdit={() => setShown(undefined)}
     >
       {children}
-      {plan ? show(plan) : null}
+      {shown && (
+        <div class="preview stack" tabIndex={-1}>
+          {shown.isRenewed && (
+            <Notice tone="warning">
+              Nothing was changed, because the preview was out of date. Check this new one.
+            </Notice>
+          )}
+          {show(shown.plan)}
+        </div>
+      )}
     </Dialog>
   );
 }

@@ -2,6 +2,7 @@
 import type { VNode } from 'preact';
 import { useId, useState } from 'preact/hooks';
 import { asError } from '../api/call.ts';
+import { ZONE_NAME } from '../lib/format.ts';
 import { setParams, useParams } from '../lib/router.ts';
 
 /** Reads a field by its name. A missing one is empty. */
@@ -34,7 +35,7 @@ export function Field({ label, hint, rows, ...rest }: FieldProps): VNode {
   };
   return (
     <div class="field">
-      <label for={id}>{label}</label>
+      <label for={id}>{rest.type === 'datetime-local' ? `${label} (${ZONE_NAME})` : label}</label>
       {rows === undefined ? <input {...attributes} /> : <textarea rows={rows} {...attributes} />}
       {hint && <small id={`${id}-hint`}>{hint}</small>}
     </div>
@@ -150,8 +151,8 @@ export function fieldsOf(form: HTMLFormElement): Fields {
 export const optionalNumber = (text: string): number | undefined =>
   text === '' ? undefined : Number(text);
 
-/** The input pattern for a list of numbers, such as "1, 2 3". */
-export const NUMBERS_PATTERN = '[0-9, ]*';
+/** The input pattern for a list of numbers, such as "1, 2 3". Separators alone would pass for "all". */
+export const NUMBERS_PATTERN = '[, ]*[0-9][0-9, ]*';
 export const numbersOf = (text: string): number[] => (text.match(/\d+/g) ?? []).map(Number);
 
 /** Parses lines of the form `name=value`. Blank lines are skipped. */

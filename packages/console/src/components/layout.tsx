@@ -1,5 +1,8 @@
 import { Fragment, type ComponentChildren, type VNode } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
+import { useClusterName } from '../api/rights.ts';
+import type { Query } from '../api/use-query.ts';
+import { duration } from '../lib/format.ts';
 import { visible } from '../lib/visible.ts';
 
 export type Tone = 'plain' | 'info' | 'good' | 'warning' | 'bad';
@@ -12,12 +15,14 @@ interface PageProps extends Parent {
   readonly title: string;
   /** The breadcrumb links to this page's parent pages. */
   readonly above?: readonly (readonly [label: string, path: string])[];
+  /** The query that `status` comes from. While it fails, the age of its last answer is shown instead. */
+  readonly query?: Query<unknown>;
   readonly status?: ComponentChildren;
   readonly actions?: ComponentChildren;
 }
 
-export function Page({ title, above = [], status, actions, children }: PageProps): VNode {
-  useEffect(() => void (document.title = `${visible(title)} · Relevo`), [title]);
+export function Page({ title, above = [], query, status, actions, children }: PageProps): VNode {
+  useTitle(title);
   return (
     <>
       <header class="page-head">
@@ -27,11 +32,31 @@ export function Page({ title, above = [], status, actions, children }: PageProps
           </a>
         ))}
         <h1>{title}</h1>
-        {status}
+        {query?.error && query.answeredMs ? <Age sinceMs={query.answeredMs} /> : status}
         <div class="actions">{actions}</div>
       </header>
       {children}
     </>
+  );
+}
+
+/** Sets the title of the browser's tab. Before the login, the broker's address stands for the cluster. */
+export function useTitle(title: string): void {
+  const cluster = useClusterName() ?? location.host;
+  useEffect(
+    () => void (document.title = `${visible(title)} · ${cluster} · Relevo`),
+    [title, cluster],
+  );
+}
+
+function Age({ sinceMs }: { sinceMs: number }): VNode {
+  const [nowMs, setNowMs] = useState(Date.now);
+  useEffect(() => {
+    const timer = setInterval(() => setNowMs(Date.now()), 1_000);
+    return () => clearInterval(timer);
+  }, []);
+  return (
+    <Badge tone="warning">Last known state, {duration(Math.max(0, nowMs - sinceMs))} old</Badge>
   );
 }
 

@@ -1,11 +1,14 @@
 import type { Right } from '@relevo/base/rights';
+import { concernsRetention, shorteningText } from '@relevo/domain/retention-settings';
 import type { VNode } from 'preact';
-import { bytes, duration } from '../lib/format.ts';
+import { useState } from 'preact/hooks';
+import { asError } from '../api/call.ts';
 import { useParams } from '../lib/router.ts';
+import { apiValue, withUnit } from '../lib/setting-values.ts';
 import { Action, Dialog, type Outcome } from './dialog.tsx';
 import { Check, Field, Toggle, type Fields } from './fields.tsx';
 import { Badge } from './layout.tsx';
-import { Empty, withCode } from './states.tsx';
+import { Empty, Notice, withCode } from './states.tsx';
 import { Table } from './table.tsx';
 
 interface Setting {
@@ -66,7 +69,7 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
           cell: (row) => (
             <>
               {row.value === '' ? <i>none</i> : <code>{row.value}</code>}{' '}
-              <small>{readable(row)}</small>
+              <small>{withUnit(row.name, row.value)}</small>
             </>
           ),
         },
@@ -94,30 +97,49 @@ function EditSetting({
   setting: Setting;
   alter: Alter;
 }): VNode {
+  const [edited, setEdited] = useState({ typed: value, unsets: false });
   const run = async (fields: Fields): Promise<Outcome> => {
     const { warnings } = await alter(
-      fields('unset') ? { unset: [name] } : { set: { [name]: fields('value') } },
+      fields('unset') ? { unset: [name] } : { set: { [name]: apiValue(name, fields('value')) } },
     );
     return { done: `Changed ${name}.`, warnings };
   };
-  // Changing one of these settings can make the brokers delete records.
-  const isDestructive = /(^|log\.)(retention\.(ms|bytes)|cleanup\.policy)$/.test(name);
+  const { hint, loss } = edited.unsets
+    ? { hint: undefined, loss: concernsRetention(name) ? 'The default may keep less' : undefined }
+    : meaningOf(name, value, edited.typed);
   return (
-    <Dialog title={name} verb="Save" run={run} confirm={isDestructive ? name : undefined}>
+    <Dialog
+      title={name}
+      verb="Save"
+      run={run}
+      confirm={loss && name}
+      onEdit={(fields) => setEdited({ typed: fields('value'), unsets: fields('unset') !== '' })}
+    >
       {note && <p>{withCode(note)}</p>}
-      {isDestructive && <p>Records that the new value does not keep are deleted for good.</p>}
-      <Field label="Value" name="value" defaultValue={value} />
+      <Field label="Value" name="value" defaultValue={value} hint={hint} />
       {!isDefault && <Check label="Go back to the default instead" name="unset" />}
+      {loss && <Notice tone="warning">{loss}. What is deleted does not come back.</Notice>}
     </Dialog>
   );
 }
 
+/** Says how a typed value is understood, and whether it keeps less than the value `before`. */
+function meaningOf(
+  name: string,
+  before: string,
+  typed: string,
+): { hint: string | undefined; loss: string | undefined } {
+  try {
+    const after = apiValue(name, typed);
+    const unit = withUnit(name, after);
+    return {
+      hint: unit && `Understood as ${after} ${unit}.`,
+      loss: shorteningText({ name, before, after }),
+    };
+  } catch (error) {
+    return { hint: asError(error).message, loss: undefined };
+  }
+}
+
 const sourceOf = ({ source, isDefault }: Setting): string =>
   source ?? (isDefault ? 'default' : 'changed');
-
-function readable({ name, value }: Setting): string {
-  const number = Number(value);
-  if (!(number >= 1_000 && number < Number.MAX_SAFE_INTEGER)) return '';
-  if (name.endsWith('.ms')) return `(${duration(number)})`;
-  return name.includes('.bytes') ? `(${bytes(number)})` : '';
-}

@@ -1,8 +1,11 @@
 /** What a view shows when it is empty, loading, failed or forbidden. */
 import type { Right } from '@relevo/base/rights';
-import type { ComponentChildren, VNode } from 'preact';
+import { createContext, type ComponentChildren, type VNode } from 'preact';
+import { useContext } from 'preact/hooks';
 import { describeRight, useMay } from '../api/rights.ts';
 import { refresh, type Query } from '../api/use-query.ts';
+import { time } from '../lib/format.ts';
+import { Command, WithConnection } from './command.tsx';
 import type { Parent, Tone } from './layout.tsx';
 
 export function Empty({ title, children }: Parent & { title: string }): VNode {
@@ -17,26 +20,35 @@ export function Empty({ title, children }: Parent & { title: string }): VNode {
 export function Notice({ tone, children }: Parent & { tone: Tone }): VNode {
   return (
     <p class={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
-      {children}
+      <WithConnection>{children}</WithConnection>
     </p>
   );
 }
 
 export const withCode = (note: string): ComponentChildren =>
-  note.split('`').map((part, index) => (index % 2 === 0 ? part : <code>{part}</code>));
+  note.split('`').map((part, index) => (index % 2 === 0 ? part : <Command>{part}</Command>));
+
+/** The error that an enclosing `Loaded` shows, so that an outage is reported once. */
+const ShownError = createContext<Error | undefined>(undefined);
 
 export function Loaded<Data>({
-  query: { data, error },
+  query: { data, answeredMs, error },
   children,
 }: {
   query: Query<Data>;
   children: (data: Data) => ComponentChildren;
 }): VNode {
+  const shownError = useContext(ShownError);
   if (data !== undefined) {
     return (
       <>
-        {error && <Notice tone="warning">This is the last known state. {error.message}</Notice>}
-        {children(data)}
+        {error && error !== shownError && (
+          <Notice tone="warning">
+            <span class="stale">This is the last known state, as of {time(answeredMs)}.</span>{' '}
+            {error.message}
+          </Notice>
+        )}
+        <ShownError.Provider value={error ?? shownError}>{children(data)}</ShownError.Provider>
       </>
     );
   }
@@ -49,7 +61,9 @@ export function Loaded<Data>({
   return (
     <div class="empty" role="alert">
       <strong>This could not be loaded</strong>
-      <div>{error.message}</div>
+      <div>
+        <WithConnection>{error.message}</WithConnection>
+      </div>
       <button type="button" onClick={refresh}>
         Try again
       </button>

@@ -1,4 +1,4 @@
-/** Formats numbers, sizes and times for display. Times are in the local time zone. */
+/** Formats numbers, sizes and times for display. Times are in the local time zone, and name it. */
 export const UNKNOWN = '–';
 
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
@@ -38,23 +38,38 @@ export function trend(perSecond: number | undefined): string {
     : `${perSecond > 0 ? '↑' : '↓'} ${short(rounded(Math.abs(perSecond)))}/s`;
 }
 
-/** Formats a local time as `2030-01-31 23:59:59.999`. */
-export function exactTime(ms: number): string {
+/** The browser's time zone, such as `Europe/Berlin`. */
+export const ZONE_NAME = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** Formats the local zone's offset at a time, as `UTC`, `UTC-8` or `UTC+5:30`. */
+export function zoneAt(ms: number): string {
+  const ahead = -Math.round(new Date(ms).getTimezoneOffset());
+  if (!ahead) return 'UTC';
+  const [hours, minutes] = [Math.floor(Math.abs(ahead) / 60), Math.abs(ahead) % 60];
+  const rest = minutes === 0 ? '' : `:${String(minutes).padStart(2, '0')}`;
+  return `UTC${ahead > 0 ? '+' : '-'}${hours}${rest}`;
+}
+
+function localTime(ms: number): string {
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return Number.isNaN(local.getTime())
     ? String(ms)
     : local.toISOString().replace('T', ' ').slice(0, -1);
 }
 
+/** Formats a local time as `2030-01-31 23:59:59.999 UTC+1`. */
+export const exactTime = (ms: number): string => `${localTime(ms)} ${zoneAt(ms)}`;
+
 export const recordTime = (ms: number): string => (ms === -1 ? 'no timestamp' : exactTime(ms));
 
-export const clock = (ms: number): string => exactTime(ms).slice(11, 19);
+/** Formats the local time of day without its zone, for the axis of a chart that names the zone once. */
+export const clock = (ms: number): string => localTime(ms).slice(11, 19);
 
 /** Formats a local time, and leaves out the date if it is today. */
 export function time(ms: number | undefined): string {
   if (ms === undefined || ms <= 0) return UNKNOWN;
   const isToday = new Date(ms).toDateString() === new Date().toDateString();
-  return isToday ? clock(ms) : exactTime(ms).slice(0, 19);
+  return `${isToday ? clock(ms) : localTime(ms).slice(0, 19)} ${zoneAt(ms)}`;
 }
 
 export const sum = <Item>(

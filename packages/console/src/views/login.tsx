@@ -5,6 +5,7 @@ import { call } from '../api/call.ts';
 import { basic, token } from '../api/credentials.ts';
 import { Field, useSubmit, type Fields } from '../components/fields.tsx';
 import { Icon } from '../components/icon.tsx';
+import { useTitle } from '../components/layout.tsx';
 import { Empty, Notice } from '../components/states.tsx';
 
 export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VNode {
@@ -12,6 +13,7 @@ export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VN
   const [way, setWay] = useState(ways[0]);
   const other = ways.find((candidate) => candidate !== way);
   const { onSubmit, isBusy, error } = useSubmit(way === 'password' ? withPassword : withToken);
+  useTitle('Log in');
   if (way === undefined) {
     return (
       <Empty title="You cannot log in on this connection">
@@ -32,6 +34,7 @@ export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VN
         <Icon name="logo" />
         Log in to Relevo
       </h1>
+      <p class="muted">The cluster at {location.host}</p>
       {way === 'password' ? (
         <>
           <Field label="User" name="user" autocomplete="username" required />

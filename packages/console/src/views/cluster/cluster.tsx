@@ -15,11 +15,7 @@ export function Cluster(): VNode {
   const placement = useQuery('listPartitions', {}, 1_000);
   const activity = useQuery('describeActivity', {}, 2_000);
   return (
-    <Page
-      title="Cluster"
-      status={cluster.data && <Health {...cluster.data} />}
-      actions={<small>{cluster.data?.clusterId}</small>}
-    >
+    <Page title="Cluster" query={cluster} status={cluster.data && <Health {...cluster.data} />}>
       <Loaded query={cluster}>
         {(data) => (
           <>

@@ -47,6 +47,7 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
     <Page
       title={name}
       above={[['Groups', '/groups']]}
+      query={query}
       status={data && <State name={stateOf({ ...data, cause: causeIn(data) })} />}
       actions={data && actions}
     >

@@ -1,5 +1,6 @@
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
+import { Command } from '../../components/command.tsx';
 import { Badge, Page, State } from '../../components/layout.tsx';
 import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -21,7 +22,7 @@ export function Groups(): VNode {
               empty={
                 <Empty title="No groups to show">
                   A group appears when its first consumer joins:{' '}
-                  <code>relevo consume TOPIC --group NAME</code>
+                  <Command>relevo consume TOPIC --group NAME</Command>
                 </Empty>
               }
               columns={(column) => [

@@ -1,3 +1,4 @@
+import { mistakenTimeMs } from '@relevo/domain/mistaken-time';
 import type { Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
@@ -12,7 +13,7 @@ import {
 } from '../../components/fields.tsx';
 import { Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, plural, sum } from '../../lib/format.ts';
+import { count, exactTime, plural, sum } from '../../lib/format.ts';
 
 type Plan = Output<'resetGroup'>;
 
@@ -35,21 +36,21 @@ export function ResetGroup({
 }): VNode {
   const [target, setTarget] = useState('earliest');
   const [topic, setTopic] = useState('');
-  const run = (fields: Fields, execute: boolean): Promise<Plan> =>
-    call('resetGroup', {
-      group,
-      topics: topic ? [{ topic, partitions: numbersOf(fields('partitions')) }] : [],
-      to: targetOf(fields),
-      execute,
-    });
+  const preview = async (fields: Fields): Promise<Plan> => {
+    const to = targetOf(fields);
+    const topics = topic ? [{ topic, partitions: numbersOf(fields('partitions')) }] : [];
+    const plan = await call('resetGroup', { group, topics, to });
+    if (target === 'offset') checkIsNoTime(Number(fields('value')), plan);
+    return plan;
+  };
   return (
     <PreviewDialog
       title="Reset offsets"
       verb="Reset"
       confirm={group}
-      run={run}
+      preview={preview}
       show={(plan) => <Preview {...plan} />}
-      done={outcome}
+      execute={(plan) => execute(group, plan)}
     >
       {hasMembers && (
         <Notice tone="warning">
@@ -96,9 +97,10 @@ export function ResetGroup({
 }
 
 function Preview({ offsets }: Plan): VNode {
-  const again = sum(offsets, ({ after, before = after }) => Math.max(0, before - after));
-  const uncommitted = offsets.filter(({ before }) => before === undefined).length;
-  const skipped = sum(offsets, ({ after, before = after }) => Math.max(0, after - before));
+  const possible = offsets.filter(({ error }) => error === undefined);
+  const again = sum(possible, ({ after, before = after }) => Math.max(0, before - after));
+  const uncommitted = possible.filter(({ before }) => before === undefined).length;
+  const skipped = sum(possible, ({ after, before = after }) => Math.max(0, after - before));
   return (
     <>
       <Notice tone="info">
@@ -107,6 +109,11 @@ function Preview({ offsets }: Plan): VNode {
         {uncommitted > 0 &&
           ` This leaves out ${plural(uncommitted, 'partition')} without a commit.`}
       </Notice>
+      {possible.length < offsets.length && (
+        <Notice tone="warning">
+          {plural(offsets.length - possible.length, 'partition')} cannot be reset, so none will be.
+        </Notice>
+      )}
       <Table
         id="preview"
         label="Preview"
@@ -130,9 +137,35 @@ function targetOf(fields: Fields): Input<'resetGroup'>['to'] {
   return target === 'offset' ? { offset: Number(value) } : { shiftBy: Number(value) };
 }
 
-function outcome({ offsets }: Plan): string {
-  const errors = offsets.flatMap(({ error }) => error ?? []);
+function checkIsNoTime(offset: number, { offsets }: Plan): void {
+  // A plan moves an offset that is past the end of a log to that end.
+  const highest = offsets.reduce((end, { after }) => Math.max(end, after), 0);
+  const timeMs = mistakenTimeMs(offset, highest, Date.now());
+  if (timeMs === undefined) return;
+  throw new Error(
+    `${offset} is past the end of the log, and looks like the time ${exactTime(timeMs)}. Under "Move to", choose "A time", or "The end" to skip everything.`,
+  );
+}
+
+/** Moves the group to the offsets of the plan, unless its commits or the logs' bounds have outdated the plan. */
+async function execute(group: string, plan: Plan): Promise<string | undefined> {
+  const [refusal] = errorsIn(plan);
+  if (refusal !== undefined) throw new Error(`No offset was moved: ${refusal}`);
+  const offsets = plan.offsets.map(({ topic, partition, after: offset }) => ({
+    topic,
+    partition,
+    offset,
+  }));
+  if (offsets.length === 0) return 'The group has no offsets to move.';
+  const request = { group, to: { offsets } };
+  if (movesOf(await call('resetGroup', request)) !== movesOf(plan)) return undefined;
+  const errors = errorsIn(await call('resetGroup', { ...request, execute: true }));
   if (errors.length > 0)
     throw new Error(`${errors.length} of ${offsets.length} offsets were not moved: ${errors[0]}`);
   return `Moved ${plural(offsets.length, 'offset')}.`;
 }
+
+const errorsIn = ({ offsets }: Plan): string[] => offsets.flatMap(({ error }) => error ?? []);
+
+const movesOf = ({ offsets }: Plan): string =>
+  JSON.stringify(offsets.map(({ before, after }) => [before, after]));

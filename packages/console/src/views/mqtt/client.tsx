@@ -12,6 +12,7 @@ export function MqttClient({ id }: { id: string }): VNode {
     <Page
       title={id}
       above={[['MQTT clients', '/mqtt']]}
+      query={query}
       status={query.data && <State name={query.data.state} />}
     >
       {isMissing(query) ? (

@@ -1,6 +1,7 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
+import { Command } from '../../components/command.tsx';
 import { Badge, Card, State, Stats } from '../../components/layout.tsx';
 import { Empty, Loaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -14,7 +15,8 @@ const known = (lag: number): number | undefined => (lag < 0 ? undefined : lag);
 export function Mirrors(): VNode {
   const none = (
     <Empty title="No mirrors yet">
-      <code>relevo mirror create</code> copies topics from Kafka or Relevo, with their offsets.
+      <Command>relevo mirror create</Command> copies topics from Kafka or Relevo, with their
+      offsets.
     </Empty>
   );
   return (

@@ -134,22 +134,34 @@ function Rebalance(): VNode {
       />
     </>
   );
+  const preview = (fields: Fields): Promise<Plan> =>
+    call('rebalance', { bytesPerSecond: speedOf(fields) });
+  // The controller makes its own plan when it starts, so this one can only be compared with a new one.
+  const execute = async (plan: Plan, fields: Fields): Promise<string | undefined> => {
+    if (placementOf(await preview(fields)) !== placementOf(plan)) return undefined;
+    const { moves } = await call('rebalance', { bytesPerSecond: speedOf(fields), execute: true });
+    return moves.length === 0
+      ? 'Nothing needed to move.'
+      : `Started ${plural(moves.length, 'reassignment')}.`;
+  };
   return (
     <PreviewDialog<Plan>
       title="Even out the load"
       verb="Start"
       show={show}
-      run={(fields, execute) => call('rebalance', { execute, bytesPerSecond: speedOf(fields) })}
-      done={({ moves }) =>
-        moves.length === 0
-          ? 'Nothing needed to move.'
-          : `Started ${plural(moves.length, 'reassignment')}.`
-      }
+      preview={preview}
+      execute={execute}
     >
       <SpeedField />
     </PreviewDialog>
   );
 }
+
+const placementOf = ({ moves }: Plan): string =>
+  moves
+    .map(({ topic, partition, to }) => `${topic} ${partition} ${to.join()}`)
+    .toSorted()
+    .join('\n');
 
 function StopRebalance(): VNode {
   const run = (): Promise<string> =>

@@ -14,6 +14,7 @@ export function Pipeline({ id }: { id: string }): VNode {
     <Page
       title={id}
       above={[['Pipelines', '/pipelines']]}
+      query={query}
       status={query.data && <State name={query.data.state} />}
       actions={
         query.data && <a href={pathTo('groups', id + GROUP_SUFFIX)}>Workers and rebalances</a>

@@ -3,6 +3,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column } from '../../components/columns.tsx';
+import { Command } from '../../components/command.tsx';
 import { Page, State } from '../../components/layout.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -30,7 +31,7 @@ export function Pipelines(): VNode {
             rows={pipelineIds(topics.map(({ name }) => name))}
             empty={
               <Empty title="No pipelines to show">
-                A pipeline appears when <code>relevo connect run</code> first runs it.
+                A pipeline appears when <Command>relevo connect run</Command> first runs it.
               </Empty>
             }
             columns={(column) => [

@@ -25,13 +25,14 @@ export function usePipeline(id: string): Query<PipelineStatus> {
   const described = useQuery('describeGroup', may ? { group } : undefined);
   const isKnown = described.data !== undefined || isMissing(described);
   const limit = Math.min(REPORTS_PER_TASK * (described.data?.partitions.length || 10), RECORDS_MAX);
-  const { data, error } = useQuery(
+  const { data, answeredMs, error } = useQuery(
     'readRecords',
     isKnown ? { topic, partitions: [0], from: `-${limit}`, limit, values: 'text' } : undefined,
   );
   const values = data?.records.map(({ value }) => String(value));
   return {
     data: values && pipelineStatus(id, values, described.data),
+    answeredMs,
     error: error ?? (isMissing(described) ? undefined : described.error),
   };
 }

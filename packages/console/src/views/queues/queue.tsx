@@ -39,6 +39,7 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
     <Page
       title={name}
       above={[['Queues', '/queues']]}
+      query={query}
       status={
         data && (
           <>

@@ -1,6 +1,7 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
+import { Command } from '../../components/command.tsx';
 import { Page } from '../../components/layout.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -30,7 +31,7 @@ export function SubjectTable(props: {
       empty={
         <Empty title="No schemas to show">
           A typed producer registers its schema. You can also run{' '}
-          <code>relevo schema register</code>.
+          <Command>relevo schema register</Command>.
         </Empty>
       }
       columns={(column) => [

@@ -44,6 +44,7 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
     <Page
       title={id}
       above={[['Streams', '/streams']]}
+      query={query}
       status={
         query.data && (
           <State

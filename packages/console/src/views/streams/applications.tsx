@@ -15,7 +15,7 @@ export function Applications(): VNode {
   const data = topics.data && groups.data && { ...topics.data, ...groups.data };
   return (
     <Page title="Streams">
-      <Loaded query={{ data, error: topics.error ?? groups.error }}>
+      <Loaded query={{ ...groups, data, error: topics.error ?? groups.error }}>
         {(both) => <List {...both} />}
       </Loaded>
     </Page>

@@ -103,9 +103,7 @@ function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof V
     <PreviewDialog<Outcome>
       title={`${verb} dead letters`}
       verb={verb}
-      run={(fields, execute) =>
-        call(route, { ...selection, limit: optionalNumber(fields('limit')), execute })
-      }
+      preview={(fields) => call(route, { ...selection, limit: optionalNumber(fields('limit')) })}
       show={({ topics, withheld, isComplete }) => (
         <>
           <Table
@@ -122,7 +120,16 @@ function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof V
           {!isComplete && <Notice tone="info">There may be more than these.</Notice>}
         </>
       )}
-      done={done}
+      execute={async ({ ends, isComplete }, fields) => {
+        const limit = optionalNumber(fields('limit'));
+        const outcome = await call(route, {
+          ...selection,
+          limit,
+          ends: ends?.slice(),
+          execute: true,
+        });
+        return done({ ...outcome, isComplete: isComplete && outcome.isComplete });
+      }}
     >
       {text}
       <Field label="At most" name="limit" type="number" min={1} placeholder="All" />

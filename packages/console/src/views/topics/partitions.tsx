@@ -2,7 +2,7 @@ import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { call } from '../../api/call.ts';
 import { onCluster, onTopic } from '../../api/rights.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
+import { Action, Dialog, type Outcome } from '../../components/dialog.tsx';
 import { Field, NUMBERS_PATTERN, numbersOf, type Fields } from '../../components/fields.tsx';
 import { Table } from '../../components/table.tsx';
 import { bytes } from '../../lib/format.ts';
@@ -56,12 +56,12 @@ export function Partitions({
 }
 
 function AddPartitions({ topic, now }: { topic: string; now: number }): VNode {
-  const run = async (fields: Fields): Promise<string> => {
-    const { partitions } = await call('addPartitions', {
+  const run = async (fields: Fields): Promise<Outcome> => {
+    const { partitions, warnings } = await call('addPartitions', {
       topic,
       partitions: Number(fields('total')),
     });
-    return `${topic} has ${partitions} partitions.`;
+    return { done: `${topic} has ${partitions} partitions.`, warnings };
   };
   return (
     <Dialog title="Add partitions" verb="Add" confirm={topic} run={run}>
@@ -98,7 +98,7 @@ function MovePartition({ topic, partition, replicas }: Placement & { topic: stri
       <Field
         label="Brokers"
         name="replicas"
-        pattern={`[0-9]${NUMBERS_PATTERN}`}
+        pattern={NUMBERS_PATTERN}
         defaultValue={replicas.join(', ')}
         hint="The preferred leader first. All other brokers delete their copy, and the balancer leaves the partition where you put it."
         required

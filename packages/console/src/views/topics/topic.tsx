@@ -64,6 +64,7 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
     <Page
       title={name}
       above={[['Topics', '/topics']]}
+      query={query}
       status={query.data && health}
       actions={query.data && actions}
     >

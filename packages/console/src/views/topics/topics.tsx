@@ -10,6 +10,7 @@ import { Empty, Loaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { bytes, count, UNKNOWN } from '../../lib/format.ts';
 import { navigate, pathTo, useParams } from '../../lib/router.ts';
+import { apiValue, withUnit } from '../../lib/setting-values.ts';
 import { DeletedTopics } from './deleted-topics.tsx';
 
 export function Topics(): VNode {
@@ -76,6 +77,9 @@ export function TopicHealth({
 function CreateTopic(): VNode {
   const run = async (fields: Fields): Promise<Outcome> => {
     const name = fields('name');
+    const settings = pairsOf(fields('settings')).map(
+      ([setting, typed]) => [setting, apiValue(setting, typed)] as const,
+    );
     const right = onTopic('create', name);
     const { allowed } = await call('checkRights', { rights: [right, onCluster('create')] });
     if (!allowed.includes(true)) throw new Error(`You need ${describeRight(right)}.`);
@@ -83,10 +87,13 @@ function CreateTopic(): VNode {
       name,
       partitions: optionalNumber(fields('partitions')),
       replicationFactor: optionalNumber(fields('replicas')),
-      settings: Object.fromEntries(pairsOf(fields('settings'))),
+      settings: Object.fromEntries(settings),
     });
     navigate(pathTo('topics', name));
-    return { done: `Created ${name}.`, warnings };
+    const understood = settings.map(([setting, value]) =>
+      ` ${setting}=${value} ${withUnit(setting, value)}`.trimEnd(),
+    );
+    return { done: `Created ${name}.${understood.join(',')}`, warnings };
   };
   return (
     <Dialog title="Create a topic" verb="Create" run={run}>
@@ -105,7 +112,7 @@ function CreateTopic(): VNode {
         name="settings"
         rows={3}
         placeholder="cleanup.policy=compact"
-        hint="Optional. One name=value in each line."
+        hint="Optional. One name=value in each line, such as retention.ms=7d."
       />
     </Dialog>
   );

@@ -1,6 +1,7 @@
 import type { VNode } from 'preact';
 import { call } from '../../api/call.ts';
 import { useQuery } from '../../api/use-query.ts';
+import { Command } from '../../components/command.tsx';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Page, State } from '../../components/layout.tsx';
 import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
@@ -52,7 +53,7 @@ export function Transactions(): VNode {
             <p>
               <small>
                 If a blocking transaction is missing here, you may not describe it, or no
-                coordinator knows it: see <code>relevo transaction find-hanging</code>.
+                coordinator knows it: see <Command>relevo transaction find-hanging</Command>.
               </small>
             </p>
           </>

@@ -1,0 +1,28 @@
+/** Commands that the console prints. They name the connection, because without one they would act on the default cluster. */
+import { toChildArray, type VNode } from 'preact';
+import { useContext } from 'preact/hooks';
+import { SessionContext } from '../api/rights.ts';
+import type { Parent } from './layout.tsx';
+
+/** Matches the beginning of a command that talks to a cluster, up to its last subcommand. */
+const COMMAND =
+  /\brelevo (?!backup drill|connect init)(?:produce|consume|doctor|(?:topic|schema|group|transaction|schedule|mqtt|queue|streams|connect|cluster|config|user|acl|role|quota|backup|mirror) [a-z][a-z-]*)\b/g;
+
+/** Shows text, such as a broker's advice, and adds the connection to each command in it. */
+export function WithConnection({ children }: Parent): VNode {
+  const options = useContext(SessionContext)?.commandOptions;
+  const complete = (text: string): string =>
+    options === undefined ? text : text.replace(COMMAND, (words) => `${words} ${options}`);
+  return (
+    <>{toChildArray(children).map((part) => (typeof part === 'string' ? complete(part) : part))}</>
+  );
+}
+
+/** Shows a command, or any other code. */
+export function Command({ children }: Parent): VNode {
+  return (
+    <code>
+      <WithConnection>{children}</WithConnection>
+    </code>
+  );
+}
