@@ -7,7 +7,7 @@ import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
 import { readPositions } from './read-positions.ts';
 import { unlessMissing } from './status.ts';
 import { inspect, lookUp } from './targets/review.ts';
-import { databaseOf, targetedOf } from './targets/targets.ts';
+import { databaseOf, targetedOf } from './targets/pipeline-targets.ts';
 import type { ResetPlan } from './targets/targets.ts';
 
 const LOOK_UP_MS = 60_000;

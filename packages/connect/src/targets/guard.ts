@@ -14,8 +14,8 @@ import { FatalError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { proposeBinding } from './binding.ts';
 import type { BoundDatabase } from './binding.ts';
+import { targetsOf } from './pipeline-targets.ts';
 import { STANDING_BY, hiddenWarning, inspect, lookUp, review } from './review.ts';
-import { targetsOf } from './targets.ts';
 import type { DatabaseState } from './targets.ts';
 
 /** How often, on average, a worker that stands by looks at the group. */

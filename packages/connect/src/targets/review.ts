@@ -17,7 +17,8 @@ import type { Pipeline } from '../pipeline/pipeline.ts';
 import { unlessMissing } from '../status.ts';
 import { readBinding } from './binding.ts';
 import type { Binding } from './binding.ts';
-import { databaseOf, digest, isExact, targetsOf } from './targets.ts';
+import { databaseOf, targetsOf } from './pipeline-targets.ts';
+import { digest, isExact } from './targets.ts';
 import type { DatabaseState, Target } from './targets.ts';
 
 /** Matches the id of a worker, whose parts `memberName` writes. The workers of earlier releases do not match. */

@@ -4,7 +4,6 @@
  * targets, `binding.ts` stores them, `review.ts` compares them, and `guard.ts` holds a worker to them.
  */
 import { createHash } from 'node:crypto';
-import type { Pipeline } from '../pipeline/pipeline.ts';
 import { isObject } from '../values.ts';
 
 export interface Target {
@@ -45,26 +44,6 @@ export interface Targeted {
 export interface ResetPlan {
   readonly deletes: readonly string[];
   readonly execute: () => Promise<void>;
-}
-
-/** Undefined for a custom connector, which may have members of the same names for its own purposes. */
-export const targetedOf = ({ kind, connector }: Pipeline): Targeted | undefined =>
-  !kind.includes('.') && hasTargets(connector) ? connector : undefined;
-
-const hasTargets = (connector: object): connector is Targeted => 'targets' in connector;
-
-export const databaseOf = (pipeline: Pipeline): Targeted['database'] =>
-  targetedOf(pipeline)?.database;
-
-export function targetsOf(pipeline: Pipeline): Target[] {
-  const { name, settingDigests = [] } = pipeline;
-  const own =
-    targetedOf(pipeline)?.targets ??
-    named(pipeline.direction === 'sink' ? 'writes' : 'reads', 'setting', settingDigests);
-  if (pipeline.direction === 'sink') return [...named('reads', 'topic', pipeline.topics), ...own];
-  const hasTopicPerTable = own.every(isExact);
-  const { topic = hasTopicPerTable ? `${name}.*` : name } = pipeline;
-  return [...own, ...named('writes', 'topic', [topic])];
 }
 
 export const named = (

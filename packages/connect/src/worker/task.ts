@@ -8,7 +8,7 @@ import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { isFatal } from '../errors.ts';
 import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
 import type { TargetGuard } from '../targets/guard.ts';
-import { databaseOf } from '../targets/targets.ts';
+import { databaseOf } from '../targets/pipeline-targets.ts';
 import type { Committer } from './committer.ts';
 import { TaskActivity } from './task-activity.ts';
 
