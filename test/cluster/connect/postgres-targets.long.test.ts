@@ -110,7 +110,7 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
       await Promise.all([stage.start(sink(name)), stage.start(other(name))]);
       const counts = async () => [await count(name), await count(table, isElsewhere)];
       await until('all rows', async () => (await counts()).reduce((a, b) => a + b) >= 100);
-      expect((await counts()).sort()).toEqual([0, 100]);
+      expect((await counts()).sort((a, b) => a - b)).toEqual([0, 100]);
     },
   );
 
