@@ -406,12 +406,15 @@ describe('the content of a data directory', () => {
     disk.port().makeDirectory('/data/controller');
     disk.port().makeDirectory('/data/raft-0');
     disk.port().makeDirectory('/data/old-1.AAAAAAAAAAAAAAAAAAAAAA.deleted/x');
+    const foreign = ['/data/.tmp', '/data/build.tmp', '/data/photos.deleted'];
+    for (const path of foreign) disk.port().makeDirectory(path);
     await directory.close(new Map());
     expect(open(disk).partitions).toMatchObject([
       { name: 'my-topic-3', topic: 'my-topic', partition: 3, topicId: OTHER_TOPIC_ID },
       { name: 'orders-0', topic: 'orders', partition: 0, topicId: TOPIC_ID },
     ]);
     expect(disk.port().exists('/data/controller')).toBe(true);
+    expect(foreign.filter((path) => disk.port().exists(path))).toEqual(foreign);
     expect(disk.port().exists('/data/old-1.AAAAAAAAAAAAAAAAAAAAAA.deleted')).toBe(false);
   });
 

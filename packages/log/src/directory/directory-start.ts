@@ -26,7 +26,7 @@ import {
   readMetaProperties,
   writeMetaProperties,
 } from './meta-properties.ts';
-import { identifyPartition } from '../files/partition-directory.ts';
+import { hasPartitionPrefix, identifyPartition } from '../files/partition-directory.ts';
 import type { PartitionDirectory } from '../files/partition-directory.ts';
 
 /** The path of a data directory, and the broker and cluster that want to open it. */
@@ -82,13 +82,13 @@ export function takeOwnership(
 
 /**
  * Removes directories and journal files whose deletion or creation was interrupted. If that fails,
- * the next start tries again. Returns what is left in the data directory.
+ * the next start tries again. Returns what is left in the data directory, which may hold other programs' files.
  */
 export function sweep(root: string, disk: Disk, logger: Logger): DirectoryEntry[] {
   return disk.list(root).filter(({ name, directory }) => {
     const isOver = name.endsWith(DELETED_SUFFIX) || name.endsWith(TEMPORARY_SUFFIX);
     const isDraft = journalNumber(name.slice(0, -TEMPORARY_SUFFIX.length)) !== undefined;
-    if (!isOver || !(directory || isDraft)) return true;
+    if (!isOver || !(directory ? hasPartitionPrefix(name) : isDraft)) return true;
     try {
       if (directory) disk.removeTree(`${root}/${name}`);
       else disk.remove(`${root}/${name}`);

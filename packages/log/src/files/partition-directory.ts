@@ -69,6 +69,9 @@ export const statedTopic = (directory: string, topic: string): string | undefine
 export const deletedDirectory = (directory: string, topicId: Uuid | undefined): string =>
   `${directory}${SEPARATOR}${topicId ?? ''}${DELETED_SUFFIX}`;
 
+/** Whether the name is that of a partition directory with a suffix, such as `orders-3.tmp`. */
+export const hasPartitionPrefix = (name: string): boolean => /-\d+[.~]/.test(name);
+
 /** Returns the new name for the directory of a log that is taken out of use, but kept for an operator to inspect. */
 export const setAsideDirectory = (directory: string, topicId: Uuid, nowMs: number): string =>
   `${directory}${SEPARATOR}${topicId}${SEPARATOR}${Math.trunc(nowMs)}${SET_ASIDE_SUFFIX}`;
