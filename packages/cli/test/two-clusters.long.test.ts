@@ -106,7 +106,9 @@ async function stateOf(site: Site): Promise<unknown> {
       const ends = await admin.listOffsets({ topic });
       const starts = await admin.listOffsets({ topic, at: 'earliest' });
       const offsets = [...starts, ...ends].map(({ offset }) => offset);
-      return [topic, config, partitions.map(({ replicas }) => replicas), offsets];
+      // The mirror of `mirror rejoin` copies the settings of this topic a while after the command.
+      const settings = topic === 'back' ? [] : config;
+      return [topic, settings, partitions.map(({ replicas }) => replicas), offsets];
     }),
     ...groups.map(async ({ group, type }) => {
       if (type !== 'share')
