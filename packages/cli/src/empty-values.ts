@@ -10,6 +10,8 @@ const MIRROR_LISTS = ['--exclude', '--exclude-groups', '--follow-log-start', '--
 /** By command, the options whose empty value has a meaning: no items, no text, or no value of its own. */
 const MAY_BE_EMPTY: Readonly<Record<string, readonly string[]>> = {
   'relevo consume': ['--format'],
+  // It has an error of its own, which also covers its variable.
+  'relevo health': ['--http'],
   'mirror create': MIRROR_LISTS,
   'mirror rejoin': MIRROR_LISTS,
   'mirror alter': [...MIRROR_LISTS, '--groups'],
