@@ -28,7 +28,7 @@ describe('a scrub', () => {
       const { fields } = world.lines.find(({ level }) => level === 'error') ?? {};
       expect(fields?.['do']).toMatch(/^brokers 1, 2 have all .* is copied again automatically/);
       expect(metric(world, 3, 'relevo_scrub_damage_total')).toBe(1);
-      expect(world.state('orders')).toMatchObject({ leader: 1, leaderEpoch: 0 });
+      expect(world.state('orders')).toMatchObject({ leader: 1, leaderEpoch: 1 });
     });
   });
 
