@@ -112,7 +112,7 @@ describe('a follower', () => {
       await inSync(world, ALL, 20_000);
       await world.converge('orders', 0, ALL);
       expect(told(world)).toEqual([`broker-2: ${STAYS_IN_USE}`, 'broker-2: a replica is offline']);
-      expect(world.state('orders')).toMatchObject({ leader: 1, leaderEpoch: 0 });
+      expect(world.state('orders')).toMatchObject({ leader: 1, leaderEpoch: 1 });
     });
   });
 
