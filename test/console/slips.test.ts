@@ -256,10 +256,10 @@ test('pages, titles, dialogs and commands name the cluster, and times their zone
 
   await page.goto('/transactions');
   expect(await page.locator('main code').innerText()).toBe(
-    `relevo transaction find-hanging --bootstrap ${cluster.bootstrap}`,
+    `relevo transaction find-hanging --bootstrap ${cluster.bootstrap.join()}`,
   );
   await page.goto('/topics/unknown');
-  await see(page, new RegExp(`relevo topic \\w+ --bootstrap ${cluster.bootstrap}`));
+  await see(page, new RegExp(`relevo topic \\w+ --bootstrap ${cluster.bootstrap.join()}`));
 });
 
 test('without an answer the page shows its age, and no dialog passes on to the next cluster', async () => {
