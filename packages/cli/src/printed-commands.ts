@@ -6,18 +6,18 @@
  * A command in a sentence has no marked end: "relevo mqtt clients lists them". So the options go
  * to the end only where that is certain, and otherwise directly after the command's name.
  */
+import { CLUSTER_COMMAND_PATTERN } from '@relevo/base/cluster-commands';
 import { shellOption } from '@relevo/base/shell-words';
 
 /** The options that say where and how to connect, by their long names. None of them is a secret. */
 export type Connection = Readonly<Record<string, string>>;
 
-const GROUPS =
-  'acl|backup|bench|cluster|config|connect|group|mirror|mqtt|queue|quota|role|schedule|schema|streams|topic|transaction|user|verify';
-/** The names of the commands that connect to a cluster. A test compares them with the parser. */
-const NAME = `(?!backup drill|connect init)(?:(?:${GROUPS}) [a-z][a-z-]*|audit|consume|doctor|produce|log dirs)`;
 /** A word of a shell, without the punctuation that follows it in a sentence. */
 const WORD = String.raw`(?:'[^'\n]*'|\\['\\]|[\w/@+=-]|[.,:](?=[\w'/]))+`;
-const COMMAND = new RegExp(String.raw`\b(relevo ${NAME})\b((?: (?!relevo [a-z])${WORD})*)`, 'g');
+const COMMAND = new RegExp(
+  String.raw`\b(${CLUSTER_COMMAND_PATTERN})\b((?: (?!relevo [a-z])${WORD})*)`,
+  'g',
+);
 /** At most one argument, and then options: no sentence goes on like this. */
 const NO_PROSE = new RegExp(`^(?: (?!-)${WORD})?(?: --[a-z-]+(?:[ =](?!--)${WORD})?)*$`);
 const END = /^(?:$|[\n"`;)]|, )/;

@@ -1,12 +1,11 @@
 /** Commands that the console prints. They name the connection, because without one they would act on the default cluster. */
+import { CLUSTER_COMMAND_PATTERN } from '@relevo/base/cluster-commands';
 import { toChildArray, type VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { SessionContext } from '../api/rights.ts';
 import type { Parent } from './layout.tsx';
 
-/** Matches the beginning of a command that talks to a cluster, up to its last subcommand. */
-const COMMAND =
-  /\brelevo (?!backup drill|connect init)(?:produce|consume|doctor|(?:topic|schema|group|transaction|schedule|mqtt|queue|streams|connect|cluster|config|user|acl|role|quota|backup|mirror) [a-z][a-z-]*)\b/g;
+const COMMAND = new RegExp(String.raw`\b${CLUSTER_COMMAND_PATTERN}\b`, 'g');
 
 /** Shows text, such as a broker's advice, and adds the connection to each command in it. */
 export function WithConnection({ children }: Parent): VNode {
