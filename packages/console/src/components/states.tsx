@@ -1,4 +1,5 @@
 /** What a view shows when it is empty, loading, failed or forbidden. */
+import { NO_BROKER } from '@relevo/base/ids';
 import type { Right } from '@relevo/base/rights';
 import { createContext, type ComponentChildren, type VNode } from 'preact';
 import { useContext } from 'preact/hooks';
@@ -81,9 +82,10 @@ export function Needs({ right, children }: Parent & { right: Right }): VNode {
 
 export function MissingBrokers({ ids }: { ids: readonly number[] }): VNode | null {
   if (ids.length === 0) return null;
-  return (
-    <Notice tone="warning">
-      This list may be incomplete: no answer from broker {ids.join(', ')}.
-    </Notice>
-  );
+  const silent = ids.filter((id) => id !== NO_BROKER);
+  const reasons = [
+    ...(silent.length > 0 ? [`no answer from broker ${silent.join(', ')}`] : []),
+    ...(silent.length < ids.length ? ['some entries have no coordinator'] : []),
+  ];
+  return <Notice tone="warning">This list may be incomplete: {reasons.join(', and ')}.</Notice>;
 }
