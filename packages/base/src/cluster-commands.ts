@@ -4,4 +4,4 @@ const GROUPS =
   'acl|backup|bench|cluster|config|connect|group|mirror|mqtt|queue|quota|role|schedule|schema|streams|topic|transaction|user|verify';
 
 /** A pattern for such a command, up to its last subcommand. A test of the command line compares it with the parser. */
-export const CLUSTER_COMMAND_PATTERN = `relevo (?!backup drill|connect init)(?:(?:${GROUPS}) [a-z][a-z-]*|audit|consume|doctor|produce|log dirs)`;
+export const CLUSTER_COMMAND_PATTERN: string = `relevo (?!backup drill|connect init)(?:(?:${GROUPS}) [a-z][a-z-]*|audit|consume|doctor|produce|log dirs)`;
