@@ -93,6 +93,8 @@ export async function runSource(
     });
     ended.catch(() => reading.abort());
   };
+  const skipping = skipNewPositions(task, reading.signal);
+  skipping.catch(() => reading.abort());
   try {
     const topics = sourceTopics(relevo, pipeline, reading.signal);
     expectBatch(pollIntervalMs);
@@ -119,7 +121,9 @@ export async function runSource(
     expectBatch(undefined);
     stopListening();
     reading.abort();
+    task.wake();
     await ended;
+    await skipping;
   }
 }
 
@@ -142,7 +146,6 @@ async function commit(
   const records = batches.flatMap((batch) => batch.records);
   const changes = new Map(batches.flatMap((batch) => Object.entries(batch.positions ?? {})));
   const stored = positions.store(partition.topic, changes, keys);
-  readPositions(partition);
   if (records.length + stored.length > 0)
     await activity.track(
       'commit',
@@ -169,6 +172,11 @@ async function restore(task: Task, admin: Admin): Promise<SourcePositions> {
     if ((partition.position ?? 0) >= defined(end, 'the end of a partition').offset)
       return positions;
   }
+}
+
+/** Takes the positions that this task writes as they arrive. Left unread, they would make an idle source look stalled. */
+async function skipNewPositions(task: Task, signal: AbortSignal): Promise<void> {
+  for (; !signal.aborted; await task.idle()) readPositions(task.partition);
 }
 
 function readPositions(partition: OwnedPartition, into?: SourcePositions): void {
