@@ -16,7 +16,8 @@ import { until } from '../../lib/wait.ts';
 import { History } from './mongodb-history.ts';
 import { connectStage } from './stage.ts';
 
-const BEGIN_ANEW = /"items" was dropped, renamed.*"relevo connect reset", and empty its topics/;
+const BEGIN_ANEW =
+  /"items" was dropped, renamed.*"relevo connect reset[^"]*", and empty its topics/;
 /** A transform that holds the first copy after its first batch. */
 const HOLD = `let count = 0;
 export const hold = (record) => ++count < 25 ? record : new Promise(() => {});`;

@@ -16,7 +16,7 @@ import { until } from '../../lib/wait.ts';
 export const LARGE = `(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 100) i)`;
 /** The causes of a stop that the manual lists. */
 const CAUSE =
-  /(was rewritten|was detached or dropped|was truncated or rewritten|key has changed|enum was renamed|another spelling|too large for its deferrable key).*"relevo connect reset"/;
+  /(was rewritten|was detached or dropped|was truncated or rewritten|key has changed|enum was renamed|another spelling|too large for its deferrable key).*"relevo connect reset[^"]*"/;
 const SLOW = 'export default (record) => new Promise((done) => setTimeout(done, 2, record));';
 
 type Side = 'source' | 'sink';
