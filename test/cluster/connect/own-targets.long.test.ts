@@ -16,7 +16,11 @@ const hook = (name, path, topics: string | string[] = name) => ({
   topics,
   sink: { kind: 'http', url: server.url + path },
 });
-const received = (path) => () => server.requests().filter(({ url }) => url === path).length;
+/** Counts records, not requests, because a webhook may get a record twice. */
+const received = (path) => () => {
+  const requests = server.requests().filter(({ url }) => url === path);
+  return new Set(requests.map(({ headers }) => headers['idempotency-key'])).size;
+};
 const logged = (pattern) => () => stage.lines.some((line) => pattern.test(line));
 const storedBy = async (name) =>
   (await stage.read(`${name}.connect-status`)).map(({ value }) => String(value)).join();
