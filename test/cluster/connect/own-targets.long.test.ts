@@ -16,11 +16,9 @@ const hook = (name, path, topics: string | string[] = name) => ({
   topics,
   sink: { kind: 'http', url: server.url + path },
 });
-/** Counts records, not requests, because a webhook may get a record twice. */
-const received = (path) => () => {
-  const requests = server.requests().filter(({ url }) => url === path);
-  return new Set(requests.map(({ headers }) => headers['idempotency-key'])).size;
-};
+/** Leaves out the HEAD request of `check`. */
+const received = (path) => () =>
+  server.requests().filter(({ method, url }) => method === 'POST' && url === path).length;
 const logged = (pattern) => () => stage.lines.some((line) => pattern.test(line));
 const storedBy = async (name) =>
   (await stage.read(`${name}.connect-status`)).map(({ value }) => String(value)).join();
