@@ -6,7 +6,7 @@
  * After a block, the lease therefore does not end before a heartbeat has gone unanswered. Another
  * block can come at any point, so that takes three more turns of the loop:
  *
- *   sent --a turn: it has left--> waiting --time for an answer--> due --a turn: it was read--> unanswered
+ *   sent --a turn: it has left--> waiting --time for an answer--> due --time to read it--> unanswered
  */
 
 /** How long a leader is assumed to keep a disconnected worker's locks, until it reports the real value. */
@@ -18,12 +18,16 @@ const ASSUMED_GRACE_MS = 3_000;
 const LEASE_PART = 0.75;
 /** After a block, the leader has this fraction of the grace period to answer a heartbeat, or until the end of the next block. */
 const ANSWER_PART = 0.5;
+/** An answer that arrived during a block gets this long to be read. `Timers.soon` may run before it. */
+const READ_MS = 20;
 
 interface Heartbeat {
   readonly sentMs: number;
   state: 'sent' | 'waiting' | 'due' | 'unanswered';
   /** When the heartbeat had surely left this process. */
   leftMs: number;
+  /** When the time for an answer was over. */
+  dueMs: number;
 }
 
 export class WorkerLease {
@@ -52,7 +56,8 @@ export class WorkerLease {
   }
 
   sentHeartbeat(nowMs: number): void {
-    this.#heartbeat ??= { sentMs: Math.floor(nowMs), state: 'sent', leftMs: Infinity };
+    const sentMs = Math.floor(nowMs);
+    this.#heartbeat ??= { sentMs, state: 'sent', leftMs: Infinity, dueMs: Infinity };
   }
 
   /** Notes that the event loop was blocked until now. Without jobs nothing is at stake, so the leader gets its time anew. */
@@ -69,8 +74,13 @@ export class WorkerLease {
       heartbeat.leftMs = nowMs;
     } else if (heartbeat?.state === 'waiting') {
       const hadTime = nowMs - heartbeat.leftMs >= this.graceMs * ANSWER_PART;
-      if (hadTime || this.#blockedMs > heartbeat.leftMs) heartbeat.state = 'due';
-    } else if (heartbeat !== undefined) heartbeat.state = 'unanswered';
+      if (hadTime || this.#blockedMs > heartbeat.leftMs) {
+        heartbeat.state = 'due';
+        heartbeat.dueMs = nowMs;
+      }
+    } else if (heartbeat !== undefined && nowMs - heartbeat.dueMs >= READ_MS) {
+      heartbeat.state = 'unanswered';
+    }
     if (nowMs - this.#startMs < this.durationMs) return false;
     return this.#blockedMs <= this.#startMs || heartbeat?.state === 'unanswered';
   }
