@@ -21,7 +21,7 @@ const REVISIONS_MAX = 10;
 /** The older revisions are forgotten if their JSON is longer than this, so that the topology fits in a record. */
 const REVISIONS_LENGTH_MAX = 400_000;
 /** How long to wait for running instances to read the waiting events, or for a killed instance to leave the group. */
-const PATIENCE_MS = 5_000;
+const WAIT_FOR_INSTANCES_MS = 5_000;
 const POLL_MS = 200;
 
 type Crossed = Crossing & { readonly revision: Revision };
@@ -92,7 +92,7 @@ async function untilApart(
   };
   for (let waitedMs = 0; ; waitedMs += POLL_MS) {
     const group = await groupOf(relevo.admin, id);
-    const isLastTry = waitedMs >= PATIENCE_MS;
+    const isLastTry = waitedMs >= WAIT_FOR_INSTANCES_MS;
     const rivals = rivalsOf(group, memberId).flatMap((member) => {
       const crossing = crossed.find(
         ({ revision }) => revision.id === revisionIdOf(member.memberId),
