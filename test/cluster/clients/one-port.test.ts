@@ -7,12 +7,13 @@ import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { otherProtocolAt } from '@relevo/runtime/other-protocol';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 
 let cluster: TestCluster;
 beforeAll(async () => {
-  cluster = await TestCluster.start({ onePort: true, settings: { 'http.api': true } });
+  const settings = { ...LONG_TIMEOUTS, 'http.api': true };
+  cluster = await TestCluster.start({ onePort: true, settings });
 });
 afterAll(() => cluster.destroy());
 
