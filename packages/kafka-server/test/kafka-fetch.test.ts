@@ -226,4 +226,22 @@ describe('a fetch', () => {
       world.broker(1).leaseValid = false;
       expect(codeOf(await kafka.fetchOne(1, 'orders'))).toBe('NOT_LEADER_OR_FOLLOWER');
     }));
+
+  test.each([
+    [12, -1],
+    [15, -1],
+    [16, 2],
+  ])('version %i names the leader only if it can give its address too', (version, leaderId) =>
+    withTopics(async (kafka, _client, world) => {
+      await world.boot(2);
+      world.createTopic('elsewhere', [[2]]);
+      await world.world.until(
+        'broker 2 leads',
+        () => world.broker(2).manager.status().leading === 1,
+        1000,
+      );
+      const data = await kafka.fetchOne(1, 'elsewhere', {}, {}, version);
+      expect(data).toMatchObject({ errorCode: 6, currentLeader: { leaderId } });
+    }),
+  );
 });

@@ -60,6 +60,6 @@ test.each([
   expect(await fetchElsewhere(options)).toMatchObject({
     errorCode: errorNumber('NOT_LEADER_OR_FOLLOWER'),
     preferredReadReplica: -1,
-    currentLeader: { leaderId: leader },
+    currentLeader: { leaderId: -1 },
   });
 });

@@ -25,11 +25,22 @@ import { retriedCode } from '../retried-codes.ts';
 import { codeForName } from '../topic-names.ts';
 
 const NO_RECORDS = new Uint8Array(0);
+/** The version from which a response has the addresses of the leaders that it names (KIP-951). */
+const NAMES_LEADERS_FROM = 16;
+const NO_LEADER = { leaderId: -1, leaderEpoch: -1 };
 
 export function fetch(deps: ApiDeps): KafkaApi {
   const sessions = new FetchSessions(deps);
+  const codec = FetchApi.response;
   return apiWithCallback({
     ...FetchApi,
+    response: {
+      ...codec,
+      encode: (response: FetchResponse, version) =>
+        codec.encode(sentIn(version, response), version),
+      encodeParts: (room, response: FetchResponse, version) =>
+        codec.encodeParts(room, sentIn(version, response), version),
+    },
     serve: (request, call, respond) => {
       const asked = sessions.read(request, call.version);
       if (typeof asked === 'string') {
@@ -57,6 +68,21 @@ export function fetch(deps: ApiDeps): KafkaApi {
       });
     },
   });
+}
+
+/**
+ * Removes the leaders from a response that cannot have their addresses, as Kafka does: kafka-python
+ * fails at a leader that it does not know. Until the response is encoded, `wrong-broker.ts` needs them.
+ */
+function sentIn(version: number, response: FetchResponse): FetchResponse {
+  const namesLeader = ({ currentLeader }: PartitionData): boolean => currentLeader.leaderId >= 0;
+  if (version >= NAMES_LEADERS_FROM) return response;
+  if (!response.responses.some(({ partitions }) => partitions.some(namesLeader))) return response;
+  const responses = response.responses.map((topic) => ({
+    ...topic,
+    partitions: topic.partitions.map((data) => ({ ...data, currentLeader: NO_LEADER })),
+  }));
+  return { ...response, responses };
 }
 
 function responseOf(
