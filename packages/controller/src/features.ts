@@ -204,9 +204,12 @@ export const JOBS_LEVEL = 20;
 /** From this feature level on, the metadata says when the cluster last ran. */
 export const EXPIRY_LEVEL = 21;
 
+/** From this feature level on, jobs can have names and be retried, and brokers store and append records with ids in groups. */
+export const JOB_NAMES_LEVEL = 22;
+
 /** The range of levels that this version of Relevo supports for each feature. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 21 }],
+  [METADATA_VERSION, { min: 0, max: 22 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
