@@ -38,6 +38,7 @@ import { slowGroupsRun } from './scenarios/slow-groups.ts';
 import { staleReadsRun } from './scenarios/stale-reads.ts';
 import { transactionsRun } from './scenarios/transactions.ts';
 import { truncationsRun } from './scenarios/truncations.ts';
+import { turnsRun } from './scenarios/turns.ts';
 import { CLOCK_PROFILES, wrongClocksRun } from './scenarios/wrong-clocks.ts';
 import { PROFILES } from './swarm/profiles.ts';
 import { swarmRun } from './swarm/swarm-run.ts';
@@ -92,6 +93,7 @@ export type ScenarioName =
   | 'swarm'
   | 'transactions'
   | 'truncations'
+  | 'turns'
   | 'wrong-clocks';
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>> = {
@@ -138,6 +140,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   swarm: swarmRun,
   transactions: transactionsRun,
   truncations: truncationsRun,
+  turns: turnsRun,
   'wrong-clocks': wrongClocksRun,
 };
 

@@ -1,8 +1,11 @@
-/** Chooses a share group member's next jobs: first those whose delay has ended, then the others by offset. */
+/**
+ * Chooses a share group member's next jobs (invariant S9). They wait in two lines, which take turns:
+ * the due jobs, whose delay has ended, by their time, and the new ones by offset.
+ */
 import { isDue } from './job-intake.ts';
 import { NO_KEY } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
-import { sizeOf } from './offset-ranges.ts';
+import { offsetsOf, only, sizeOf } from './offset-ranges.ts';
 import type { ShareRules } from './share-rules.ts';
 import type { OffsetRange } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
@@ -25,7 +28,13 @@ export interface Choice {
   readonly isExhausted: boolean;
 }
 
-export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules): Choice {
+/** Each line gets half of the wanted jobs, and what the other leaves. `isDueNext` decides about an odd one. */
+export function choose(
+  jobs: UnfinishedJobs,
+  demand: Demand,
+  rules: ShareRules,
+  isDueNext = true,
+): Choice {
   const { window } = jobs;
   const locks = rules.locksMax - window.counts.acquired;
   const wanted = Math.min(demand.maxRecords, locks);
@@ -33,7 +42,7 @@ export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules):
   let taken = 0;
   let isExhausted = true;
   let hasSuspect: boolean | undefined;
-  for (const range of inTurn(jobs, rules)) {
+  const take = (range: JobRange): void => {
     const room = (range.isInOneBatch && !demand.isStrict ? locks : wanted) - taken;
     const { firstOffset } = range;
     let count = Math.min(sizeOf(range), room, demand.highWatermark - firstOffset);
@@ -48,15 +57,30 @@ export function choose(jobs: UnfinishedJobs, demand: Demand, rules: ShareRules):
       ranges.push({ firstOffset, lastOffset: firstOffset + count - 1 });
       taken += count;
     }
-    if (count < sizeOf(range) || taken >= wanted) isExhausted = false;
+    if (count < sizeOf(range)) isExhausted = false;
+  };
+  const { due, others } = linesOf(jobs, rules);
+  const takeDue = (upTo: number): void => {
+    for (let job = due.at(-1); job !== undefined && taken < upTo; job = due.at(-1)) {
+      take(job);
+      due.pop();
+    }
+  };
+  takeDue(isDueNext ? Math.ceil(wanted / 2) : Math.floor(wanted / 2));
+  for (const range of others) {
     if (taken >= wanted) break;
+    if (isNew(range)) take(range);
   }
+  takeDue(wanted);
+  isExhausted &&= taken < wanted;
   return { ranges: ranges.sort((a, b) => a.firstOffset - b.firstOffset), isExhausted };
 }
 
 /** Whether some job could be handed out, if a member asked and a lock were free. */
-export const hasFreeJob = (jobs: UnfinishedJobs, rules: ShareRules): boolean =>
-  inTurn(jobs, rules).next().done !== true;
+export function hasFreeJob(jobs: UnfinishedJobs, rules: ShareRules): boolean {
+  const { due, others } = linesOf(jobs, rules);
+  return due.length > 0 || [...others].some(isNew);
+}
 
 /**
  * Whether a job may be crashing its workers: its last delivery was never acknowledged, and it has
@@ -69,15 +93,23 @@ function isSuspect({ wasAbandoned, deliveryCount, state }: JobRange, rules: Shar
   return wasAbandoned && failures >= limit - (limit > 3 ? 2 : 1);
 }
 
-function* inTurn(jobs: UnfinishedJobs, rules: ShareRules): Generator<JobRange> {
-  let ranges = rules.isOrderedByKey ? firstOfFreeKeys(jobs) : jobs.window.ranges;
-  if (jobs.window.counts.due > 0) {
-    const all = [...ranges];
-    yield* all.filter(isDue).sort((a, b) => a.dueMs - b.dueMs);
-    ranges = all;
-  }
-  for (const range of ranges) if (range.state === 'available' && range.dueMs === 0) yield range;
+/** `due` has single jobs, the earliest last. The new jobs are among `others`. */
+function linesOf(
+  jobs: UnfinishedJobs,
+  rules: ShareRules,
+): { readonly due: JobRange[]; readonly others: Iterable<JobRange> } {
+  const ranges = rules.isOrderedByKey ? firstOfFreeKeys(jobs) : jobs.window.ranges;
+  if (jobs.window.counts.due === 0) return { due: [], others: ranges };
+  const others = [...ranges];
+  const due = others.filter(isDue).flatMap(singleJobsOf);
+  return { due: due.sort((a, b) => a.dueMs - b.dueMs).reverse(), others };
 }
+
+/** A new leader loads neighbouring due jobs as one range. */
+const singleJobsOf = (range: JobRange): JobRange | JobRange[] =>
+  sizeOf(range) === 1 ? range : offsetsOf(range).map((offset) => ({ ...range, ...only(offset) }));
+
+const isNew = ({ state, dueMs }: JobRange): boolean => state === 'available' && dueMs === 0;
 
 /** Yields each record key's first available job, unless a job with that key is acquired or awaits a retry. */
 function* firstOfFreeKeys({ window, delayed }: UnfinishedJobs): Iterable<JobRange> {

@@ -14,7 +14,7 @@ export type RangeState = 'available' | 'acquired' | 'archiving';
 export interface StoredRange extends OffsetRange {
   readonly state: RangeState;
   readonly deliveryCount: number;
-  /** Set if these jobs were delayed and are now due, which gives them priority. Never set in state `archiving`. */
+  /** Set if these jobs were delayed and are now due, so they wait in a line of their own. Never set in state `archiving`. */
   readonly isDue?: true | undefined;
 }
 

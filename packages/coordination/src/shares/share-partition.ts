@@ -103,6 +103,13 @@ export class SharePartition {
   #nextExpiryMs = Infinity;
   /** True if the last `acquire` left no job to hand out, and nothing has changed since. */
   #isExhausted = false;
+  /** How many more due jobs than new ones the last grant had, less those given back. Above 0, a new job is next. */
+  #dueLead = 0;
+  /**
+   * Whether the last answer had no room for all its jobs, and some were due. An answer keeps the
+   * lowest offsets, so the next grant has only the job whose turn it is.
+   */
+  #wasCut = false;
 
   /** Creates an empty share partition. To load stored state, fill `jobs.delayed` and then call `restore`. */
   constructor(rules: ShareRules, count: (outcome: JobOutcome, records: number) => void) {
@@ -207,9 +214,12 @@ export class SharePartition {
     const { jobs } = this;
     if (!this.mayDeliver) return undefined;
     if (this.#rules.isOrderedByKey) postponeBlocked(jobs);
-    const choice = choose(jobs, demand, this.#rules);
+    const wanted = this.#wasCut ? { ...demand, maxRecords: 1 } : demand;
+    const choice = choose(jobs, wanted, this.#rules, this.#dueLead <= 0);
     this.#isExhausted = choice.isExhausted;
     if (choice.ranges.length === 0) return undefined;
+    this.#wasCut = false;
+    this.#dueLead = Math.sign(this.#dueLead);
     const id = ++this.#lastGrant;
     const ranges: OffsetRange[] = [];
     if (demand.claimEpoch !== undefined)
@@ -229,6 +239,7 @@ export class SharePartition {
         grant: id,
         deliveryCount,
       });
+      this.#dueLead += leadOf(range);
       appendRange(ranges, { firstOffset, lastOffset });
       needsWrite ||= deliveryCount > 1;
     }
@@ -242,11 +253,14 @@ export class SharePartition {
     const delivered: AcquiredRange[] = [];
     if (window.find(endOffset)?.grant === grant.id)
       window.isolate({ firstOffset: 0, lastOffset: endOffset - 1 });
+    let hasDue = false;
     for (const range of grant.ranges.flatMap((part) => window.overlapping(part))) {
       if (range.grant !== grant.id) continue;
+      hasDue ||= range.dueMs > 0;
       const { firstOffset, lastOffset, deliveryCount } = range;
       if (firstOffset >= endOffset) {
         this.#giveBack(range);
+        this.#wasCut ||= hasDue && delivered.length > 0;
         continue;
       }
       this.#lock(range, now);
@@ -440,6 +454,7 @@ export class SharePartition {
   }
 
   #giveBack(range: JobRange): void {
+    this.#dueLead -= leadOf(range);
     const deliveryCount = range.deliveryCount - 1;
     this.jobs.window.change(range, { ...UNLOCKED, state: 'available', deliveryCount });
     this.#changed();
@@ -494,6 +509,8 @@ export class SharePartition {
     this.jobs.changed();
   }
 }
+
+const leadOf = (range: JobRange): number => (range.dueMs > 0 ? sizeOf(range) : -sizeOf(range));
 
 const isUnclaimed = ({ state, member }: JobRange): boolean =>
   state === 'acquired' && member === undefined;

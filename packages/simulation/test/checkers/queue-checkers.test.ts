@@ -3,6 +3,7 @@ import { checkDeliveries } from '#compiled/workloads/queues/check-deliveries';
 import { checkLocks } from '#compiled/workloads/queues/check-locks';
 import { checkAnswers, checkEndings } from '#compiled/workloads/queues/check-outcomes';
 import { checkStates, unfinishedJobs } from '#compiled/workloads/queues/check-states';
+import { checkTurns } from '#compiled/workloads/queues/check-turns';
 import type {
   Acknowledgement,
   Action,
@@ -180,3 +181,18 @@ test('dead letters', () => {
     'S1 finished-twice',
   );
 });
+
+test.each([
+  [6, 0],
+  [7, 1],
+])(
+  'a job that waits through %i deliveries of a postponed one gives %i findings',
+  (count, found) => {
+    const loop = Array.from({ length: count }, (_, at) => [
+      deliver(1_000 * (at + 1)),
+      say('postpone', 1_000 * (at + 1) + 1, { delayMs: 0 }),
+    ]);
+    const events = [say('postpone', 500), ...loop.flat(), deliver(20_000, 1, { job: B })];
+    expect([...checkTurns(evidence(events))]).toHaveLength(found);
+  },
+);

@@ -1,4 +1,5 @@
 import { queuesRun } from '#compiled/scenarios/queues';
+import { turnsRun } from '#compiled/scenarios/turns';
 import { expect, test } from 'vitest';
 
 test('workers of both protocols finish all jobs despite the faults', async () => {
@@ -8,4 +9,8 @@ test('workers of both protocols finish all jobs despite the faults', async () =>
 test('equal seeds give equal runs', async () => {
   const { fingerprint } = await queuesRun(4);
   expect((await queuesRun(4)).fingerprint).toBe(fingerprint);
+});
+
+test('postponed jobs starve no others', async () => {
+  expect((await turnsRun(1)).acknowledged).toBeGreaterThan(0);
 });

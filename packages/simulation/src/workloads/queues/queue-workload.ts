@@ -56,6 +56,8 @@ interface QueueOptions {
   readonly clockJumpMs?: number;
   /** Settings that replace the random ones. */
   readonly rules?: Partial<QueueRules>;
+  /** A producer in place of the usual one. It must end in the phase `ending`. */
+  readonly producer?: (actor: QueueActor) => Promise<void>;
   /** Workers in place of the usual ones, by name. */
   readonly workers?: QueueOptions['moreWorkers'];
   /** Workers besides the usual ones, by name. */
@@ -73,6 +75,7 @@ export class QueueWorkload {
   /** The names of the topics, by topic id. */
   readonly #topics = new Map<string, string>();
   readonly #hasRetention: boolean;
+  readonly #produce: (actor: QueueActor) => Promise<void>;
   #isProducing = true;
 
   constructor(world: World, cluster: CheckedCluster, options: QueueOptions) {
@@ -80,6 +83,7 @@ export class QueueWorkload {
     const workers = Object.entries({ ...(options.workers ?? WORKERS), ...options.moreWorkers });
     this.clients = new Map(workers.map(([name, main]) => [name, () => this.#boot(name, main)]));
     this.#hasRetention = options.hasRetention;
+    this.#produce = options.producer ?? produceJobs;
     this.#world = world;
     this.#prng = prng;
     this.#cluster = cluster;
@@ -118,7 +122,7 @@ export class QueueWorkload {
     // Wait for most of that period, so that the deletion happens during the first faults.
     if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
     this.#boot('producer', (actor) =>
-      produceJobs(actor).finally(() => (this.#isProducing = false)),
+      this.#produce(actor).finally(() => (this.#isProducing = false)),
     );
     for (const boot of this.clients.values()) boot();
   }
