@@ -118,6 +118,9 @@ describe('queue', () => {
     expect(await json(['queue', 'lag'])).toMatchObject([{ isPaused: true, lag: 1, delayed: 1 }]);
     await ok(['queue', 'resume', 'helpers']);
     expect(await ok(['queue', 'failed', 'helpers'])).toBe('no failed jobs\n');
+    const misspelt = await relevo(['queue', 'cancel', 'hlepers', 'chores', '0', '0']);
+    expect(misspelt.stderr).toContain('warning: no worker has ever joined queue "hlepers"');
+    await ok(['queue', 'delete', 'hlepers']);
     expect(await ok(['queue', 'cancel', 'helpers', 'chores', '0', '0'])).toBe(
       'job 0 of chores-0 is cancelled, and will not run\n',
     );

@@ -157,6 +157,9 @@ export const job = z.object({
   offset: number,
   state: z.enum(['unknown', 'waiting', 'delayed', 'held', 'accepted', 'failed', 'done']),
   isCancelled: boolean.optional().describe('True for a `done` job that was cancelled.'),
+  mayHaveFailed: boolean
+    .optional()
+    .describe('True for a `done` job that may be a forgotten failure.'),
   attempts: number.describe('0: none, or not known any more.'),
   deliverAtMs: number.optional(),
   holder: string.optional(),

@@ -365,7 +365,10 @@ describe('queues', () => {
     const next = async () => (await post('take', { topic: 'calls', waitMs: 60_000 })).jobs[0];
     const cancel = async (offset: number) =>
       (await post('cancel', { topic: 'calls', partition: 0, offset })).outcome;
-    expect(await cancel(0)).toBe('cancelled');
+    expect(await post('cancel', { topic: 'calls', partition: 0, offset: 0 })).toMatchObject({
+      outcome: 'cancelled',
+      warnings: [expect.stringContaining('no worker has ever joined queue "caller"')],
+    });
     await post('postpone', { token: (await next()).token, delayMs: 10 });
     const { token, offset, attempt } = await next();
     expect([offset, attempt, await cancel(1)]).toEqual([1, 1, 'running']);

@@ -225,10 +225,11 @@ async function cancelJob(
     { group, ...receipt, ...answer },
     (shown) =>
       `job ${offset} of ${shown.topic}-${partition} ${CANCELLATIONS[answer.outcome]}` +
-      (answer.hasStartedQueue
+      (answer.hasStartedQueue && answer.warning === undefined
         ? `\nqueue ${shown.group} had never read this partition: check its name`
         : ''),
   );
+  if (answer.warning !== undefined) out.note(`warning: ${answer.warning}`);
   return answer.outcome === 'finished' ? EXIT.failed : EXIT.ok;
 }
 

@@ -191,6 +191,7 @@ export function jobJson(job: JobStatus): object {
     partition,
     offset,
     state,
+    mayHaveFailed: job.mayHaveFailed,
     attempts,
     deliverAtMs,
     holder,
@@ -200,10 +201,10 @@ export function jobJson(job: JobStatus): object {
   };
 }
 
-const stateText = ({ state, deliverAtMs }: JobStatus): string =>
+const stateText = ({ state, deliverAtMs, mayHaveFailed }: JobStatus): string =>
   state === 'delayed' && deliverAtMs !== undefined
     ? `delayed until ${new Date(deliverAtMs).toISOString()}`
-    : state;
+    : state + (mayHaveFailed ? ', but may have failed: the queue has forgotten errors' : '');
 
 function cell(data: Buffer | string | null | undefined): string | undefined {
   if (data === null || data === undefined) return undefined;

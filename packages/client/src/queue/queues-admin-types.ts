@@ -81,7 +81,7 @@ export interface JobReceipt extends TopicPartition {
  * - `unknown`: the queue has never read the partition, or the log does not reach the offset.
  * - `accepted`: with a result. `failed`: rejected, or out of attempts. `cancelled`: by `admin.queues.cancel`.
  * - `done`: the job will not come again, and no more is known. It was accepted without a result, its result or error has
- *   expired, or it was skipped.
+ *   expired, or it was skipped. See `mayHaveFailed`.
  */
 export type JobState =
   | 'unknown'
@@ -102,6 +102,8 @@ export interface JobCancellation {
   readonly outcome: 'cancelled' | 'running' | 'finished';
   /** True if the queue had never read the job's partition. If that is a surprise, check the queue's name. */
   readonly hasStartedQueue: boolean;
+  /** Why the queue's name may be wrong, such as that no worker has ever joined it. The client also logs this. */
+  readonly warning?: string | undefined;
 }
 
 export interface FailedJobsQuery extends AdminCallOptions {
@@ -120,6 +122,8 @@ export interface FailedJobs {
 
 export interface JobStatus extends JobReceipt {
   readonly state: JobState;
+  /** True for a `done` job that need not have succeeded: the queue has forgotten failures, and this may be one. */
+  readonly mayHaveFailed: boolean;
   /** Deliveries so far. 0: none, or not known any more. */
   readonly attempts: number;
   /** When a `delayed` job is due, in ms since 1970. */

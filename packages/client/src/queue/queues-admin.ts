@@ -54,6 +54,8 @@ export class QueuesAdmin {
   readonly #call: Call;
   readonly #deps: RecordsDeps;
   readonly #groups: GroupsAdmin;
+  /** The last warning of a cancellation. It is not logged twice in a row. */
+  #lastWarning: string | undefined;
 
   /** Created by `Admin`. */
   constructor(call: Call, deps: RecordsDeps) {
@@ -162,15 +164,19 @@ export class QueuesAdmin {
     const { topic, partition, offset } = checkedReceipt(receipt);
     const what = `cancelling job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
     const request = { group, topic, partition, offset };
-    const { outcome, hasStartedQueue } = await this.#call(
+    const { outcome, hasStartedQueue, warning } = await this.#call(
       methods.cancelJob,
       request,
       what,
       options,
     );
+    if (warning !== undefined && warning !== this.#lastWarning)
+      this.#deps.ports.logger.warn(warning, { group });
+    this.#lastWarning = warning ?? this.#lastWarning;
     return {
       outcome: outcome === 'cancelled' || outcome === 'running' ? outcome : 'finished',
       hasStartedQueue,
+      warning,
     };
   }
 

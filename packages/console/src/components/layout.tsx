@@ -127,6 +127,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   connected: 'good',
   accepted: 'good',
   done: 'good',
+  'done, may have failed': 'warning',
   committed: 'good',
   mirroring: 'good',
   promoting: 'info',

@@ -278,7 +278,9 @@ export class ShareGroups {
     this.#locks.set(id, (this.#locks.get(id) ?? 0) + 1);
     this.#lockEnds.set(id, now.monotonicMs + LOCK_MS);
     const added = this.#addTopics(group, topicIds);
-    const records = added.length === 0 ? [] : [shareEpochRecord(id, group.epoch + 1), ...added];
+    // Only members raise the epoch above 1, so it shows whether the group has ever had one.
+    const epoch = shareEpochRecord(id, Math.max(1, group.epoch));
+    const records = added.length === 0 ? [] : [epoch, ...added];
     return { response: { exists: this.#groups.has(id) }, records };
   }
 

@@ -1,10 +1,17 @@
-/** Stores the errors, progress reports and results of jobs ("notes"), up to a time limit and a size limit. */
+/**
+ * Stores the errors, progress reports and results of jobs ("notes"), up to a time limit and a size limit.
+ *
+ * At the size limit, a queue with more than an equal share displaces its own oldest notes. Otherwise
+ * the queue with the most gives way. For each share partition, the highest offset of a failed job
+ * whose note is gone is kept, so that such a job is not taken for a success.
+ */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
 import { shareJobNoteRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { ShareJobNoteKey } from '@relevo/kafka-protocol/gen/share-job-note-key';
+import { shareJobNoteValue } from '@relevo/kafka-protocol/gen/share-job-note-value';
 import type { ShareJobNoteValue } from '@relevo/kafka-protocol/gen/share-job-note-value';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
@@ -22,6 +29,8 @@ const KIND = {
   cancelling: 6,
   cancelled: 7,
 } as const;
+/** The kind of the note that has the highest offset of a forgotten failure, in decimal. It is stored under offset 0. */
+const FORGOTTEN_KIND = 64;
 const KINDS_OF_UNFINISHED = [
   KIND.firstError,
   KIND.lastError,
@@ -35,6 +44,8 @@ const UNFINISHED_MS = 2 * DELAY_MAX_MS;
 const NOTE_BYTES = 512;
 const FROZEN_BYTES_MIN = 256 * 1024;
 const EVICTIONS_PER_WRITE_MAX = 5_000;
+/** An eviction also frees this part of a queue's notes, so that not every write needs one. */
+const HEADROOM_PART = 1 / 64;
 const NO_DATA: Uint8Array = new Uint8Array(0);
 const NO_REASON = utf8Encode('the worker rejected the job without a reason');
 const NO_ERROR = utf8Encode('the job was released without an error until it had no attempts left');
@@ -48,26 +59,35 @@ type NotesOfJob = (ShareJobNoteValue | undefined)[];
 
 interface Shelf {
   readonly notes: Map<string, Note>;
+  readonly bytesByStore: Map<string, number>;
   bytes: number;
 }
+
+/** The store ids of each queue. */
+type QueueStores = () => Iterable<readonly string[]>;
 
 export class JobNotes {
   readonly #bytesMax: number;
   /** The errors and progress of unfinished jobs. They are separate, so finished jobs' results cannot evict them. */
-  readonly #ofUnfinished: Shelf = { notes: new Map(), bytes: 0 };
-  readonly #ofFinished: Shelf = { notes: new Map(), bytes: 0 };
+  readonly #ofUnfinished: Shelf = newShelf();
+  readonly #ofFinished: Shelf = newShelf();
   /** The errors of jobs that have failed for good. They are separate, so that a flood of results cannot evict them. */
-  readonly #ofFailed: Shelf = { notes: new Map(), bytes: 0 };
+  readonly #ofFailed: Shelf = newShelf();
   /** The marks of cancelled jobs that are not finished yet. They are never evicted, or the jobs would run. */
-  readonly #ofCancelling: Shelf = { notes: new Map(), bytes: 0 };
+  readonly #ofCancelling: Shelf = newShelf();
+  /** The notes of `FORGOTTEN_KIND`. They last as long as their share partitions. */
+  readonly #ofForgotten: Shelf = newShelf();
   readonly #evictable = [this.#ofFinished, this.#ofUnfinished, this.#ofFailed];
+  readonly #shelves = [...this.#evictable, this.#ofCancelling, this.#ofForgotten];
   /** The offsets in `#ofCancelling`, by store id. */
   readonly #cancelling = new Map<string, Set<number>>();
   readonly #budgets: StateBudgets | undefined;
+  readonly #queueStores: QueueStores;
   /** While the broker's memory budget for job results is full, they may not grow beyond this size. */
   #frozenBytes: number | undefined;
 
-  constructor(bytesMax: number, budgets?: StateBudgets) {
+  constructor(bytesMax: number, budgets?: StateBudgets, queueStores: QueueStores = () => []) {
+    this.#queueStores = queueStores;
     this.#bytesMax = bytesMax;
     this.#budgets = budgets;
   }
@@ -94,16 +114,20 @@ export class JobNotes {
   }
 
   historyOf(storeId: string, offset: number, wallMs: number): JobHistory {
-    const notes = this.#ofJob(storeId, offset).map((note) =>
-      note && note.expiresMs > wallMs ? note : undefined,
-    );
+    const stored = this.#ofJob(storeId, offset);
+    const notes = stored.map((note) => (note && note.expiresMs > wallMs ? note : undefined));
     const accepted = notes[KIND.accepted];
     const failed = notes[KIND.failed];
     const error = textOf(failed ?? lastErrorIn(notes));
+    const isCancelled = (notes[KIND.cancelled] ?? notes[KIND.cancelling]) && true;
+    const hasOutcome = (accepted ?? failed ?? isCancelled) !== undefined;
+    const mayHaveFailed =
+      stored[KIND.failed] !== undefined || offset <= this.#forgottenUpTo(storeId);
     return {
       state: accepted ? 'accepted' : failed ? 'failed' : 'done',
       deliveryCount: (accepted ?? failed)?.deliveryCount ?? 0,
-      isCancelled: (notes[KIND.cancelled] ?? notes[KIND.cancelling]) && true,
+      isCancelled,
+      mayHaveFailed: (mayHaveFailed && !hasOutcome) || undefined,
       progress: notes[KIND.progress]?.data,
       result: accepted?.data,
       error,
@@ -126,7 +150,15 @@ export class JobNotes {
       jobs.set(event.offset, notes);
       apply(event, notes, wallMs, retentionMs);
     }
-    const records = this.#evictions();
+    const evicted = this.#evictions(storeId);
+    const unstored = retentionMs > 0 ? [] : events.filter(({ type }) => type === 'failed');
+    const records = [
+      ...this.#forget([
+        ...evicted.filter(({ kind }) => this.#shelfOf(kind) === this.#ofFailed),
+        ...unstored.map(({ offset }) => ({ storeId, offset })),
+      ]),
+      ...evicted.map((key) => recordOf(shareJobNoteRecord, key)),
+    ];
     for (const [offset, notes] of jobs) {
       for (const [kind, before] of this.#ofJob(storeId, offset).entries()) {
         if (notes[kind] === before) continue;
@@ -136,14 +168,26 @@ export class JobNotes {
     return records;
   }
 
+  /** Returns the record by which the store `to` remembers that jobs below `endOffset` have failed in the store `from`. */
+  carryFailures(from: string, to: string, endOffset: number): CoordinatorRecord[] {
+    let offset = this.#forgottenUpTo(from);
+    if (this.#ofFailed.bytesByStore.has(from))
+      for (const { key } of this.#ofFailed.notes.values())
+        if (key.storeId === from) offset = Math.max(offset, key.offset);
+    return this.#forget([{ storeId: to, offset: Math.min(offset, endOffset - 1) }]);
+  }
+
   *keys(): Generator<ShareJobNoteKey> {
-    for (const { notes } of [...this.#evictable, this.#ofCancelling])
-      for (const { key } of notes.values()) yield key;
+    for (const { notes } of this.#shelves) for (const { key } of notes.values()) yield key;
   }
 
   /** Yields tombstones for the job results and errors that have expired, or whose queue was reset or deleted. */
   *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
-    for (const { notes } of [...this.#evictable, this.#ofCancelling]) {
+    const expired = [...this.#ofFailed.notes.values()].filter(
+      ({ key, expiresMs }) => expiresMs <= wallMs && usedStores.has(key.storeId),
+    );
+    yield* this.#forget(expired.map(({ key }) => key));
+    for (const { notes } of this.#shelves) {
       for (const { key, expiresMs } of notes.values()) {
         if (expiresMs <= wallMs || !usedStores.has(key.storeId))
           yield recordOf(shareJobNoteRecord, key);
@@ -157,7 +201,11 @@ export class JobNotes {
     const value = valueIn(shareJobNoteRecord, record);
     const name = nameOf(key);
     const shelf = this.#shelfOf(key.kind);
-    shelf.bytes += bytesOf(value) - bytesOf(shelf.notes.get(name));
+    const growth = bytesOf(value) - bytesOf(shelf.notes.get(name));
+    const storeBytes = (shelf.bytesByStore.get(key.storeId) ?? 0) + growth;
+    shelf.bytes += growth;
+    if (storeBytes > 0) shelf.bytesByStore.set(key.storeId, storeBytes);
+    else shelf.bytesByStore.delete(key.storeId);
     shelf.notes.delete(name);
     if (value !== undefined)
       shelf.notes.set(name, { ...value, key, data: new Uint8Array(value.data) });
@@ -170,6 +218,7 @@ export class JobNotes {
   #shelfOf(kind: number): Shelf {
     if (kind === KIND.failed) return this.#ofFailed;
     if (kind === KIND.cancelling) return this.#ofCancelling;
+    if (kind === FORGOTTEN_KIND) return this.#ofForgotten;
     return kind === KIND.accepted || kind === KIND.cancelled
       ? this.#ofFinished
       : this.#ofUnfinished;
@@ -182,24 +231,76 @@ export class JobNotes {
     });
   }
 
-  #evictions(): CoordinatorRecord[] {
-    const records: CoordinatorRecord[] = [];
+  #forgottenUpTo(storeId: string): number {
+    return Number(textOf(this.#ofForgotten.notes.get(nameOf(forgottenKey(storeId)))) ?? -1);
+  }
+
+  /** Returns the records that remember these failed jobs. They must not be written after the jobs' notes are deleted. */
+  #forget(jobs: readonly Omit<ShareJobNoteKey, 'kind'>[]): CoordinatorRecord[] {
+    const highest = new Map<string, number>();
+    for (const { storeId, offset } of jobs)
+      if (offset > (highest.get(storeId) ?? this.#forgottenUpTo(storeId)))
+        highest.set(storeId, offset);
+    return [...highest].map(([storeId, offset]) =>
+      recordOf(
+        shareJobNoteRecord,
+        forgottenKey(storeId),
+        shareJobNoteValue({ expiresMs: Number.MAX_SAFE_INTEGER, data: utf8Encode(String(offset)) }),
+      ),
+    );
+  }
+
+  /** Chooses the notes that must go before the store `writer` adds some. */
+  #evictions(writer: string): ShareJobNoteKey[] {
     const bytes = this.#evictable.reduce((sum, shelf) => sum + shelf.bytes, 0);
     const isFull = this.#budgets?.hasRoom('job_results') === false;
     this.#frozenBytes = isFull
       ? (this.#frozenBytes ?? Math.max(bytes, FROZEN_BYTES_MIN))
       : undefined;
-    let excess = bytes - Math.min(this.#bytesMax, this.#frozenBytes ?? Infinity);
-    if (excess <= 0) return records;
-    const largest = this.#evictable.reduce((a, b) => (b.bytes > a.bytes ? b : a));
-    for (const note of largest.notes.values()) {
-      records.push(recordOf(shareJobNoteRecord, note.key));
-      excess -= bytesOf(note);
-      if (excess <= 0 || records.length === EVICTIONS_PER_WRITE_MAX) break;
+    const limit = Math.min(this.#bytesMax, this.#frozenBytes ?? Infinity);
+    const excess = bytes - limit;
+    if (excess <= 0) return [];
+    const queues = this.#queuesBySize();
+    const own = queues.find(({ stores }) => stores.includes(writer));
+    const victim = own && own.bytes - excess >= limit / queues.length ? own : queues[0];
+    const stores = new Set(victim?.stores ?? [writer]);
+    const shelf = this.#evictable.reduce((a, b) =>
+      bytesIn(b, stores) > bytesIn(a, stores) ? b : a,
+    );
+    const keys: ShareJobNoteKey[] = [];
+    let left = excess + bytesIn(shelf, stores) * HEADROOM_PART;
+    for (const note of shelf.notes.values()) {
+      if (!stores.has(note.key.storeId)) continue;
+      left -= bytesOf(note);
+      if (keys.push(note.key) === EVICTIONS_PER_WRITE_MAX || left <= 0) break;
     }
-    return records;
+    return keys;
+  }
+
+  /** The queues that have notes, the largest first. */
+  #queuesBySize(): { readonly stores: readonly string[]; readonly bytes: number }[] {
+    return Array.from(this.#queueStores(), (stores) => ({
+      stores,
+      bytes: this.#evictable.reduce((sum, shelf) => sum + bytesIn(shelf, stores), 0),
+    }))
+      .filter(({ bytes }) => bytes > 0)
+      .sort((a, b) => b.bytes - a.bytes);
   }
 }
+
+const newShelf = (): Shelf => ({ notes: new Map(), bytesByStore: new Map(), bytes: 0 });
+
+function bytesIn({ bytesByStore }: Shelf, stores: Iterable<string>): number {
+  let bytes = 0;
+  for (const storeId of stores) bytes += bytesByStore.get(storeId) ?? 0;
+  return bytes;
+}
+
+const forgottenKey = (storeId: string): ShareJobNoteKey => ({
+  storeId,
+  offset: 0,
+  kind: FORGOTTEN_KIND,
+});
 
 function apply(event: JobEvent, notes: NotesOfJob, wallMs: number, retentionMs: number): void {
   const { deliveryCount } = event;

@@ -88,7 +88,9 @@ export class ShareShard implements Shard<
 
   constructor(options: { readonly noteBytesMax: number }, deps: ShareShardDeps) {
     this.#deps = deps;
-    this.#notes = new JobNotes(options.noteBytesMax, deps.stateBudgets);
+    this.#notes = new JobNotes(options.noteBytesMax, deps.stateBudgets, () =>
+      this.#states.storeIds(),
+    );
   }
 
   handle(call: RequestOf<ShareCalls>, to: CallId, now: Now): ShareDecision {
@@ -325,10 +327,11 @@ export class ShareShard implements Shard<
       const id = { group, topicId, partition };
       this.#checkNotHeld(id, 'reset a queue');
       const fresh = this.#newState(id, now);
-      const { key, snapshot } = this.#states.find(id) ?? fresh;
+      const { key, snapshot, writer } = this.#states.find(id) ?? fresh;
       const next = { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 };
       records.push(snapshotRecord(key, next, emptyWindow(startOffset), now.wallMs));
       records.push(recordOf(shareWriterRecord, key, fresh.writer));
+      records.push(...this.#notes.carryFailures(writer.storeId, fresh.writer.storeId, startOffset));
       notices.push({ group, topic: this.#topicOf(id).name, partition, offset: startOffset });
     }
     this.#sweepMs = 0;

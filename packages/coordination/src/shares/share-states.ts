@@ -85,6 +85,13 @@ export class ShareStates {
     return [...this.#groups.keys()].flatMap((group) => this.ofGroup(group));
   }
 
+  /** Returns the store ids of each group. */
+  storeIds(): string[][] {
+    return Array.from(this.#groups.keys(), (group) =>
+      this.ofGroup(group).map(({ writer }) => writer.storeId),
+    );
+  }
+
   pagesOf({ writer }: { readonly writer: { readonly storeId: string } }): PageTable {
     return this.#pages.get(writer.storeId) ?? new PageTable();
   }

@@ -62,6 +62,8 @@ export interface JobStatus {
   readonly state: JobState;
   /** True for a `done` job that has ended because it was cancelled. */
   readonly isCancelled?: boolean | undefined;
+  /** True for a `done` job if the errors of failed jobs at this offset or later are forgotten. */
+  readonly mayHaveFailed?: boolean | undefined;
   /** How often the job was delivered. It is also 0 if that is no longer known. */
   readonly deliveryCount: number;
   /** When a `delayed` job becomes due, in ms since 1970. */

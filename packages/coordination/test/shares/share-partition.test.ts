@@ -1,3 +1,4 @@
+import { defined } from '@relevo/base/assert';
 import { expect, test } from 'vitest';
 import { ID, ShareRig, plainJobs } from './share-rig.ts';
 
@@ -108,4 +109,65 @@ test('a job with one attempt is delivered although its leaders fail before they 
     rig.nowMs += 1_000;
   }
   expect(rig.take('a')).toEqual([0]);
+});
+
+test.each([1, 2, 5])(
+  'due jobs and new ones take turns, %i at a time, also at a new leader',
+  (n) => {
+    const rig = new ShareRig([...plainJobs(40).fill({ dueMs: 1 }), ...plainJobs(40)]);
+    for (let leader = 0; leader < 2; leader++) {
+      const offsets = [0, 1, 2, 3].flatMap(() => {
+        const taken = rig.take('a', n);
+        rig.acknowledge('a', taken);
+        return taken;
+      });
+      expect(offsets.filter((offset) => offset < 40)).toHaveLength(2 * n);
+      rig.store();
+      rig.failOver();
+    }
+  },
+);
+
+test('a job that is given back keeps its turn', () => {
+  const rig = new ShareRig([{ dueMs: 1 }, { dueMs: 1 }, {}]);
+  expect([rig.take('a', 1), rig.take('a', 1)]).toEqual([[0], [2]]);
+  rig.acknowledge('a', [2], { type: 'giveBack' });
+  expect(rig.take('a', 1)).toEqual([2]);
+});
+
+test('a job gets its turn although each answer has room only for the lowest offset', () => {
+  const rig = new ShareRig(plainJobs(4));
+  const demand = { member: 'a', maxRecords: 10, isStrict: true, highWatermark: 4 };
+  const sent = new Set<number>();
+  for (let round = 0; round < 12; round++) {
+    const grant = defined(rig.core.acquire(demand, rig.now), 'the grant');
+    const first = grant.ranges[0]?.firstOffset ?? NaN;
+    rig.core.deliver(grant, first + 1, rig.now);
+    sent.add(first);
+    rig.acknowledge('a', [first], { type: 'postpone', delayMs: 0 });
+    rig.nowMs++;
+  }
+  expect(sent.size).toBe(4);
+});
+
+test.each([
+  ['expires', (rig: ShareRig) => (rig.nowMs += 1_000)],
+  ['is swept', (rig: ShareRig) => [(rig.nowMs += 1_000), rig.sweep(), rig.restartCoordinator()]],
+  [
+    'is reset',
+    (rig: ShareRig) => rig.call('reset', { ...ID, starts: [{ ...ID, startOffset: 3 }] }),
+  ],
+])('when the error of a job %s, the job is done, but may have failed', (_, forget) => {
+  const rig = new ShareRig(plainJobs(3));
+  rig.take('a');
+  rig.acknowledge('a', [1], { type: 'reject' });
+  rig.acknowledge('a', [0, 2]);
+  rig.store();
+  const states = () =>
+    rig
+      .call('histories', { ...ID, offsets: [1, 2] })
+      .map(({ state, mayHaveFailed }) => (mayHaveFailed ? `${state}?` : state));
+  expect(states()).toEqual(['failed', 'done']);
+  forget(rig);
+  expect(states()).toEqual(['done?', 'done']);
 });

@@ -110,6 +110,9 @@ export const QUEUE_ROUTES = {
         .enum(['cancelled', 'running', 'finished'])
         .describe('`running`: it is not retried, but can still be accepted. `finished`: too late.'),
       hasStartedQueue: boolean.describe('The queue had never read the partition. Check its name.'),
+      warnings: warnings.describe(
+        'Why the name may be wrong: no worker has ever joined the queue.',
+      ),
     }),
   },
   listQueues: {

@@ -4,7 +4,7 @@
  * ApiErrors.
  */
 import { ApiError } from '@relevo/base/errors';
-import { partitionName, uuidFromBytes } from '@relevo/base/ids';
+import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/group-config';
@@ -19,6 +19,7 @@ import type {
   ResetPartition,
   ResetPlannerDeps,
 } from '@relevo/groups/reset-planner';
+import { retrying } from '@relevo/node/coordinators/retries';
 import { checkShareLevel } from '@relevo/node/coordinators/share-level';
 import type { PeekedJob, SharePartitionDescription } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
@@ -37,13 +38,16 @@ import {
   deadLetterTopicIn,
   whyUnreadable,
 } from './queue-checks.ts';
-import { QueueMember } from './queue-member.ts';
+import { storeQueueDefaults } from './queue-member.ts';
 import type { QueueSettings } from './queue-settings.ts';
-import { admitWorker } from './queue-stream.ts';
 import type { WorkerDeps } from './queue-stream.ts';
 
 const ORDERING = 'share.ordering';
 const PEEK_MAX = 1_000;
+/** How long a cancellation waits for the coordinators of a new queue. */
+const CREATE_TIMEOUT_MS = 10_000;
+/** How long it waits to hear whether the queue has ever had a worker. */
+const DOUBT_TIMEOUT_MS = 2_000;
 /** The values reported for a partition that the group has not read, or that does not exist. */
 const NO_STATE = { startOffset: -1, leaderEpoch: -1, lag: -1 };
 const UNKNOWN_TOPIC: Refusal = {
@@ -57,6 +61,7 @@ export type QueueAdminDeps = ResetPlannerDeps & WorkerDeps;
 export interface Cancellation {
   readonly outcome: 'cancelled' | 'running' | 'finished';
   readonly hasStartedQueue: boolean;
+  readonly warning: string | undefined;
 }
 
 export interface QueuePartition extends SharePartitionDescription {
@@ -234,8 +239,8 @@ export class QueueAdmin {
     caller: Caller,
     request: InQueue & { readonly offset: number },
   ): Promise<Cancellation> {
-    const { shares, random } = this.#deps;
-    const { group, topic, offset } = request;
+    const { shares } = this.#deps;
+    const { group, offset } = request;
     const at = await this.#peekAt(caller, request, 'cancelJobs');
     await this.#checkJobsLevel('cancelling a job');
     const hasStartedQueue =
@@ -243,33 +248,12 @@ export class QueueAdmin {
       !(await shares.describe(group)).some(
         (one) => one.topicId === at.topicId && one.partition === at.partition,
       );
-    if (hasStartedQueue) {
-      // The cancellation needs a start offset in the partition. Join like a first worker, which
-      // creates the queue and its defaults: Kafka's default would skip all jobs that are waiting.
-      const wanted = {
-        group,
-        topics: [topic],
-        prioritized: false,
-        settings: new Map(),
-        clientId: 'cancel',
-      };
-      const admit = (): void => admitWorker(this.#deps, caller, wanted);
-      const member = new QueueMember(
-        { caller, admit },
-        wanted,
-        uuidFromBytes(random.bytes(16)),
-        this.#deps,
-      );
-      try {
-        await member.join();
-      } finally {
-        await member.leave();
-      }
-    }
+    if (hasStartedQueue) await this.#createQueue(group, at);
     const { state, isCancelled = false } = await shares.cancel(group, at, offset);
     return {
       outcome: state === 'held' ? 'running' : isCancelled ? 'cancelled' : 'finished',
       hasStartedQueue,
+      warning: await this.#doubtAboutName(request, hasStartedQueue),
     };
   }
 
@@ -411,6 +395,33 @@ export class QueueAdmin {
         await this.#settings.change({ group, set: new Map(), unset: 'others' }, caller);
       return 'delete';
     });
+  }
+
+  /** Gives a queue what its first worker would, so that a cancellation can start it. It gets no member. */
+  async #createQueue(group: string, { topicId }: PartitionAddress): Promise<void> {
+    const { clock } = this.#deps;
+    const endMs = clock.monotonicMs() + CREATE_TIMEOUT_MS;
+    const shouldContinue = ({ code }: ApiError): boolean =>
+      code !== 'DISK_FULL' && clock.monotonicMs() < endMs;
+    await retrying(this.#deps, shouldContinue, async () => {
+      await this.#whileEmpty(group, [topicId], () => Promise.resolve()).catch((error: unknown) => {
+        if (!(error instanceof ApiError) || error.code !== 'NON_EMPTY_GROUP') throw error;
+      });
+      await storeQueueDefaults(this.#deps, group);
+    });
+  }
+
+  /** Returns why a cancellation may have named the wrong queue. A coordinator that does not answer fails no cancellation. */
+  async #doubtAboutName(job: InQueue, hasStartedQueue: boolean): Promise<string | undefined> {
+    const { group, topic, partition } = job;
+    const found = await this.#deps.groups
+      .call('describeShareGroup', { group }, { deadlineMs: DOUBT_TIMEOUT_MS })
+      .catch(ignoreApiError);
+    const advice = 'check its name, because every other queue still runs the job';
+    if (found !== undefined && found.members.length === 0 && found.epoch <= 1)
+      return `no worker has ever joined queue "${group}": ${advice}`;
+    const name = partitionName(topic, partition);
+    return hasStartedQueue ? `queue "${group}" had never read ${name}: ${advice}` : undefined;
   }
 
   /** `read` are the queue's partitions. If they are unknown, the queue is taken to have several topics. */

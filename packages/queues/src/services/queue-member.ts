@@ -71,7 +71,7 @@ export class QueueMember {
       // group, and then nothing must be stored.
       () => this.#beat(),
       () => queueSettings.change({ group, set, owner }),
-      () => this.#storeDefaults(),
+      () => storeQueueDefaults(this.#deps, group),
     ];
     for (const step of steps) {
       await this.#retrying(async () => (this.#leaving === undefined ? step() : undefined));
@@ -123,23 +123,6 @@ export class QueueMember {
     if (deadLetterTopicIn(settings) === '') return;
     checkReadable(this.#deps, caller, deadLetterTopicIn(settings));
     checkNotOwnTopic(settings, topics);
-  }
-
-  /**
-   * Sets `earliest` and `read_committed` for a group that has not chosen otherwise. Kafka's
-   * defaults would skip the jobs that are already waiting, and deliver those of aborted
-   * transactions.
-   */
-  async #storeDefaults(): Promise<void> {
-    const { queueSettings, shares, image } = this.#deps;
-    const { group } = this.#subscription;
-    const set = new Map([['share.auto.offset.reset', 'earliest']]);
-    const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;
-    // Default to `read_committed` only for a group without any state yet, so that a group which
-    // Kafka clients already use keeps its isolation level.
-    if (!hasIsolation && (await shares.describe(group)).length === 0)
-      set.set(ISOLATION, 'read_committed');
-    await queueSettings.change({ group, set, onlyIfUnset: true });
   }
 
   async #beat(): Promise<void> {
@@ -199,4 +182,20 @@ export class QueueMember {
       error: messageOf(error),
     });
   }
+}
+
+/**
+ * Sets `earliest` and `read_committed` for a group that has not chosen otherwise. Kafka's
+ * defaults would skip the jobs that are already waiting, and deliver those of aborted
+ * transactions.
+ */
+export async function storeQueueDefaults(deps: WorkerDeps, group: string): Promise<void> {
+  const { queueSettings, shares, image } = deps;
+  const set = new Map([['share.auto.offset.reset', 'earliest']]);
+  const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;
+  // Default to `read_committed` only for a group without any state yet, so that a group which
+  // Kafka clients already use keeps its isolation level.
+  if (!hasIsolation && (await shares.describe(group)).length === 0)
+    set.set(ISOLATION, 'read_committed');
+  await queueSettings.change({ group, set, onlyIfUnset: true });
 }

@@ -119,7 +119,7 @@ export class ShareAdmin {
       const offsets = some.map(({ offset }) => offset);
       const histories = await this.#call(question.group, 'histories', { ...question, offsets });
       for (const [index, job] of some.entries()) {
-        const { state, deliveryCount, progress, result, error, isCancelled } =
+        const { state, deliveryCount, progress, result, error, isCancelled, mayHaveFailed } =
           histories[index] ?? job;
         found.push({
           ...job,
@@ -131,6 +131,7 @@ export class ShareAdmin {
             deliveryCount,
             result,
             isCancelled: job.isCancelled ?? isCancelled,
+            mayHaveFailed: job.isCancelled === true ? undefined : mayHaveFailed,
           }),
         });
       }

@@ -88,5 +88,6 @@ function statusMessage(job: JobStatus & { readonly offset: number }): QueueJobSt
     result,
     error,
     isCancelled: job.isCancelled === true,
+    mayHaveFailed: job.mayHaveFailed === true,
   };
 }

@@ -19,7 +19,7 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
   column.text(
     'State',
     (row) => row.state,
-    (row) => <State name={row.state} />,
+    (row) => <State name={row.mayHaveFailed ? 'done, may have failed' : row.state} />,
   ),
   column.figure('Attempts', (row) => row.attempts || undefined),
   column.figure('Due', (row) => row.deliverAtMs, time),

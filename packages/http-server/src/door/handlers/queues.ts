@@ -52,7 +52,10 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       acknowledge(job, call, { case: 'reject', value: { reason } }),
     postponeJob: ({ delayMs, ...job }, call) =>
       acknowledge(job, call, { case: 'postpone', value: { delayMs } }),
-    cancelJob: ({ queue: group, ...job }, { caller }) => queues.cancel(caller, { ...job, group }),
+    cancelJob: async ({ queue: group, ...job }, { caller }) => {
+      const { warning, ...cancellation } = await queues.cancel(caller, { ...job, group });
+      return { ...cancellation, ...warned(warning === undefined ? [] : [warning]) };
+    },
     listQueues: async (_, { caller }) => {
       const { groups, missingBrokers } = await groupService.list(caller);
       const listed = groups.filter(({ type }) => type === 'share');

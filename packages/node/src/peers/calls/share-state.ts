@@ -23,6 +23,7 @@ export const JOB_STATUS: Fields<JobStatus> = {
   state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
   deliveryCount: number,
   isCancelled: optional(boolean),
+  mayHaveFailed: optional(boolean),
   deliverAtMs: optional(number),
   member: optional(string),
   progress: optional(bytes),

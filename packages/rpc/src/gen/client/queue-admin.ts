@@ -864,6 +864,8 @@ export interface QueueJobStatus {
   readonly error: string | undefined;
   /** For `done`: the job has ended because it was cancelled. */
   readonly isCancelled: boolean;
+  /** For `done`: the queue has forgotten failures, and this job may be one of them. */
+  readonly mayHaveFailed: boolean;
 }
 
 /** Creates a QueueJobStatus. Missing fields get proto3's default. */
@@ -877,6 +879,7 @@ export const queueJobStatus = (init: Partial<QueueJobStatus> = {}): QueueJobStat
   result: init.result,
   error: init.error,
   isCancelled: init.isCancelled ?? false,
+  mayHaveFailed: init.mayHaveFailed ?? false,
 });
 
 export const QueueJobStatusCodec: MessageCodec<QueueJobStatus> = messageCodec(
@@ -896,6 +899,7 @@ function sizeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): number {
   if (message.result !== undefined) size += 1 + bytesSize(message.result);
   if (message.error !== undefined) size += 1 + encoder.stringSize(message.error);
   if (message.isCancelled) size += 1 + 1;
+  if (message.mayHaveFailed) size += 1 + 1;
   return size;
 }
 
@@ -936,6 +940,10 @@ function writeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): void {
     encoder.byte(72);
     encoder.bool(message.isCancelled);
   }
+  if (message.mayHaveFailed) {
+    encoder.byte(80);
+    encoder.bool(message.mayHaveFailed);
+  }
 }
 
 function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
@@ -948,6 +956,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
   let result: Uint8Array | undefined = undefined;
   let error: string | undefined = undefined;
   let isCancelled: boolean = false;
+  let mayHaveFailed: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -978,12 +987,26 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
       case 72:
         isCancelled = decoder.bool();
         break;
+      case 80:
+        mayHaveFailed = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { offset, state, attempts, deliverAtMs, holder, progress, result, error, isCancelled };
+  return {
+    offset,
+    state,
+    attempts,
+    deliverAtMs,
+    holder,
+    progress,
+    result,
+    error,
+    isCancelled,
+    mayHaveFailed,
+  };
 }
 
 export interface CancelJobResponse {
@@ -995,12 +1018,17 @@ export interface CancelJobResponse {
    * This call has made the queue start to read the partition. If that is a surprise, check the queue's name.
    */
   readonly hasStartedQueue: boolean;
+  /**
+   * Why the queue's name may be wrong, so that another queue still runs the job. Show it to the user.
+   */
+  readonly warning: string | undefined;
 }
 
 /** Creates a CancelJobResponse. Missing fields get proto3's default. */
 export const cancelJobResponse = (init: Partial<CancelJobResponse> = {}): CancelJobResponse => ({
   outcome: init.outcome ?? '',
   hasStartedQueue: init.hasStartedQueue ?? false,
+  warning: init.warning,
 });
 
 export const CancelJobResponseCodec: MessageCodec<CancelJobResponse> = messageCodec(
@@ -1013,6 +1041,7 @@ function sizeCancelJobResponse(message: CancelJobResponse, encoder: Encoder): nu
   let size = 0;
   if (message.outcome !== '') size += 1 + encoder.stringSize(message.outcome);
   if (message.hasStartedQueue) size += 1 + 1;
+  if (message.warning !== undefined) size += 1 + encoder.stringSize(message.warning);
   return size;
 }
 
@@ -1025,11 +1054,16 @@ function writeCancelJobResponse(message: CancelJobResponse, encoder: Encoder): v
     encoder.byte(16);
     encoder.bool(message.hasStartedQueue);
   }
+  if (message.warning !== undefined) {
+    encoder.byte(26);
+    encoder.string(message.warning);
+  }
 }
 
 function readCancelJobResponse(decoder: Decoder, end: number): CancelJobResponse {
   let outcome: string = '';
   let hasStartedQueue: boolean = false;
+  let warning: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1039,12 +1073,15 @@ function readCancelJobResponse(decoder: Decoder, end: number): CancelJobResponse
       case 16:
         hasStartedQueue = decoder.bool();
         break;
+      case 26:
+        warning = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { outcome, hasStartedQueue };
+  return { outcome, hasStartedQueue, warning };
 }
 
 export interface ListFailedJobsRequest {
