@@ -73,3 +73,21 @@ test('dead letters are counted, shown with their data, and retried or discarded 
   await see(page, '{"order":10');
   expect(errors).toEqual([]);
 });
+
+test('a failed job is listed with its data, and retried without a dead-letter topic', async () => {
+  await site.fill('texts', [{ key: 'anna', value: 'hello' }]);
+  for await (const job of site.relevo.queue({ group: 'texter', topics: ['texts'] })) {
+    await job.reject('no signal');
+    break;
+  }
+  const { page, errors } = await openPage(browser, { baseURL: site.url() });
+  await page.goto('/queues/texter?state=failed');
+  const row = page.getByRole('row', { name: /anna hello.* failed .*no signal/ });
+  await row.waitFor();
+  expect(await barriersIn(page)).toEqual([]);
+  await row.getByRole('button', { name: 'Retry' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Retry' }).click();
+  await see(page, 'It runs again at offset 1.');
+  await see(page, 'No failed jobs here');
+  expect(errors).toEqual([]);
+});

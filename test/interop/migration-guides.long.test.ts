@@ -144,7 +144,7 @@ test('NestJS handles an event, and replies to a request', async () => {
 test('a job is cancelled, and another one is postponed twice and then found among the failed', async () => {
   const calls = start('calls.mjs');
   await calls.ended;
-  expect(calls.lines).toEqual(['cancelled', 'attempt 1: status 404']);
+  expect(calls.lines).toEqual(['cancelled', 'anna, attempt 1: status 404', 'true', 'accepted']);
 });
 
 test("the worker that replaces BullMQ's retries, stores a result, and rejects", async () => {

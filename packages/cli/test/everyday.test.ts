@@ -132,6 +132,24 @@ describe('queue', () => {
     expect(await ok(['queue', 'delete', 'helpers'])).toBe('deleted queue helpers\n');
   });
 
+  test('a failed job is listed with its data, and retried once', async () => {
+    await ok(['topic', 'create', 'errands', '-p', '1']);
+    await ok(['produce', 'errands'], 'shop\n');
+    const client = await Relevo.connect({ bootstrap: cluster.bootstrap });
+    for await (const job of client.queue({ group: 'runner', topics: ['errands'] })) {
+      await job.reject('closed');
+      break;
+    }
+    await client.close();
+    const list = ['queue', 'peek', 'runner', '--state', 'failed'];
+    expect(await ok(list)).toMatch(/failed +1 .* shop +closed/);
+    const retry = ['queue', 'retry', 'runner', 'errands', '0', '0'];
+    expect(await ok(retry)).toBe('job 0 of errands-0 runs again as job 1\n');
+    expect(await ok(retry)).toBe('job 0 of errands-0 was already retried as job 1\n');
+    expect(await ok(list)).toBe('no failed jobs\n');
+    expect(await ok(retry.with(1, 'job'))).toBe('job 1 of errands-0: waiting\n');
+  });
+
   test('a delay of a year is refused', async () => {
     const { exitCode, stderr } = await relevo(['produce', 'chores', '--deliver-at', '365d'], 'x');
     expect(exitCode).toBe(2);

@@ -246,6 +246,13 @@ const CHANGES: Readonly<Record<string, Change>> = {
   'queue resume': adds('mailer', 'mailer --profile absent'),
   'queue alter': adds('mailer --config share.delivery.count.limit=3', 'mailer --config absent=1'),
   'queue cancel': destroys('mailer jobs 0 2', 'mailer absent-5 0 0'),
+  'queue retry': adds(async () => {
+    for await (const job of named.client.queue({ group: 'mailer', topics: ['jobs'] })) {
+      await job.reject();
+      return `mailer jobs 0 ${job.offset}`;
+    }
+    return expect.unreachable();
+  }, 'mailer absent-11 0 0'),
   'queue redrive': adds(
     after(
       [

@@ -134,6 +134,7 @@ export type {
   QueueRedrive,
   QueueStall,
   RedrivenJobs,
+  RetriedJob,
 } from './queue/queues-admin-types.ts';
 export type { BrokersAdmin, DecommissionOptions, StopCheck } from './brokers-admin.ts';
 export type {

@@ -3,6 +3,16 @@
 /** Share groups deliver the record at this time, in ms since 1970. Any producer can set it. */
 export const DELIVER_AT_HEADER = 'relevo-deliver-at';
 
+/** A copy of a failed job names the first job of its line here, as `TOPIC:PARTITION:OFFSET`. */
+export const ORIGIN_HEADER = 'relevo-origin';
+
+/** The states by which jobs can be listed. A leader knows the unfinished jobs, and the share coordinator the others. */
+export const UNFINISHED_STATES = ['waiting', 'delayed', 'held'] as const;
+export const FINISHED_STATES = ['accepted', 'failed', 'cancelled'] as const;
+export const LISTED_STATES: readonly ListedState[] = [...UNFINISHED_STATES, ...FINISHED_STATES];
+export type FinishedState = (typeof FINISHED_STATES)[number];
+export type ListedState = (typeof UNFINISHED_STATES)[number] | FinishedState;
+
 /** The longest delay of a job: 30 days. */
 export const DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
 

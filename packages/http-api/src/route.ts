@@ -162,6 +162,8 @@ export const job = z.object({
     .describe('True for a `done` job that may be a forgotten failure.'),
   attempts: number.describe('0: none, or not known any more.'),
   deliverAtMs: number.optional(),
+  finishedAtMs: number.optional().describe('Known as long as the outcome of the job.'),
+  copyOffset: number.optional().describe('Where a retry or a redrive has written the job again.'),
   holder: string.optional(),
   progress: string.optional(),
   result: string.optional(),

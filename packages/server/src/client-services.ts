@@ -186,7 +186,13 @@ export function clientServices(
     built.transactions.component,
     transactionsOverGrpc(built.transactions.services),
     workers,
-    queuesOverGrpc({ groupService: groups.services.groupService, queues, workers, work }),
+    queuesOverGrpc({
+      groupService: groups.services.groupService,
+      queues,
+      jobRetries: inspection.jobRetries,
+      workers,
+      work,
+    }),
     groups.component,
     groupsOverGrpc({ ...env, ...groups.services, topics, transactions, groupConsumers }),
     groupConsumers,
@@ -371,13 +377,13 @@ function buildQueues(
 ) {
   const { partitions, brokerCalls, freshness, controller, access, fetchBudget, topics, admin } =
     node;
-  const { offsets } = built.relay;
+  const { offsets, leaders } = built.relay;
   const { groups } = built.coordinators;
   const { shares } = built.shares;
   const queueSettings = new QueueSettings(config, { ...env, controller, admin, freshness });
   const queueDeps = { ...env, access, freshness, shares, queueSettings };
   const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
-  const queues = new QueueAdmin({ ...workerDeps, offsets });
+  const queues = new QueueAdmin({ ...workerDeps, offsets, leaders });
   const workers = new Workers(config['group.consumer.disconnect.grace.ms'], {
     ...workerDeps,
     brokerCalls,
@@ -529,7 +535,7 @@ function buildInspection(
 ) {
   const { brokerCalls, freshness, publisher, access, brokerSettings, logs } = node;
   const { produces } = built.records.services;
-  const { relay, leaders, offsets } = built.relay;
+  const { relay, leaders, offsets, keyedSends } = built.relay;
   const { groups } = built.coordinators;
   const { transactions, transactionAdmin } = built.transactions.services;
   const { shares } = built.shares;
@@ -552,6 +558,7 @@ function buildInspection(
     offsets,
     relay,
     leaders,
+    keyedSends,
     pages,
     recordCodec,
     groups,

@@ -421,7 +421,30 @@ describe('queues', () => {
     expect(await errors()).toEqual([]);
     const back = (await readAll(api, 'mails')).slice(3);
     expect(sorted(back)).toEqual([0, 1, 2]);
-    expect(back[0].headers).toMatchObject([{ key: 'odd' }]);
+    expect(back[0].headers).toMatchObject([{ key: 'odd' }, { key: 'relevo-origin' }]);
+  });
+
+  test('failed jobs are listed, and one is retried once', async () => {
+    await filled('texts', 1, 2);
+    const queue = '/v1/queues/texter';
+    const next = async (limit: number) =>
+      (await api.ok(`POST ${queue}/take`, { topic: 'texts', limit, waitMs: 30_000 })).jobs;
+    for (const { token } of await next(2))
+      await api.ok(`POST ${queue}/reject`, { token, reason: 'no signal' });
+    const failed = async (more = '') =>
+      (await api.ok(`GET ${queue}/jobs?topic=texts&partition=0&state=failed&preview=true${more}`))
+        .jobs;
+    const time = expect.any(Number);
+    expect(await failed('&fromOffset=1')).toMatchObject([
+      { error: 'no signal', finishedAtMs: time, preview: { key: 'k1', timestamp: time } },
+    ]);
+    const retry = (offset: number) =>
+      api.send(`POST ${queue}/retry`, { topic: 'texts', partition: 0, offset });
+    expect((await retry(1)).json).toEqual({ partition: 0, offset: 2, isRepeat: false });
+    expect((await retry(1)).json).toEqual({ partition: 0, offset: 2, isRepeat: true });
+    expect((await retry(2)).json).toMatchObject({ status: 409, code: 'INVALID_RECORD_STATE' });
+    expect(await failed()).toMatchObject([{ offset: 0 }]);
+    expect(await next(2)).toMatchObject([{ offset: 2, key: 'k1', origin: 'texts:0:1' }]);
   });
 
   test('dead letters are counted and listed, and retried or discarded by place or error', async () => {

@@ -1,7 +1,9 @@
 /** `relevo queue`: shows queues and their jobs, and controls them. */
 import { printableCopy } from '@relevo/base/printable';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { RelevoError, type Admin } from '@relevo/client';
+import { LISTED_STATES } from '@relevo/domain/queue-headers';
+import type { ListedState } from '@relevo/domain/queue-headers';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { action, integerBetween, withClusterOptions } from '../context.ts';
 import type { CommandContext, Host } from '../context.ts';
@@ -51,8 +53,14 @@ export function queueCommand(host: Host): Command {
   withWatchOptions(
     add('lag [queue...]', 'show how many jobs are unfinished or dead; without names: all queues'),
   ).action(action(host, showLag));
-  withDecodeOptions(add('peek <queue>', 'show the first unfinished jobs without taking them'))
+  withDecodeOptions(
+    add(
+      'peek <queue>',
+      'show the first unfinished jobs, or those in one state, without taking them',
+    ),
+  )
     .option('--topic <topic>', 'only jobs of this topic')
+    .addOption(new Option('--state <state>', 'only jobs in this state').choices(LISTED_STATES))
     .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 10)
     .action(action(host, peek));
   add('job <queue> <topic>', 'show state, progress and result of one job')
@@ -71,6 +79,10 @@ export function queueCommand(host: Host): Command {
     .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 100)
     .option('--skip <n>', 'leave out this many of the newest', integerBetween(0, 2 ** 31 - 1), 0)
     .action(action(host, listFailed));
+  add('retry <queue> <topic>', 'run one failed job again; a repeat makes no second copy')
+    .argument('<partition>', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
+    .argument('<offset>', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
+    .action(action(host, retryJob));
   add(
     'redrive <queue>',
     'send the dead letters back as new jobs; the next call continues after them',
@@ -171,12 +183,18 @@ async function showLag(
 async function peek(
   context: CommandContext,
   group: string,
-  { topic, max: limit, ...options }: { topic?: string; max: number } & DecodeOptions,
+  {
+    topic,
+    state,
+    max: limit,
+    ...options
+  }: { topic?: string; state?: ListedState; max: number } & DecodeOptions,
 ): Promise<void> {
   const { connect, out, signal } = context;
   const { admin } = await connect();
   const stored = await admin.queues.peek(group, {
     limit,
+    state,
     signal,
     ...(topic !== undefined && { topic }),
   });
@@ -184,7 +202,10 @@ async function peek(
   const jobs = stored.map(await decoder.load(stored));
   if (out.json)
     out.verbatimLine(jsonWithRaw(jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) }))));
-  else out.verbatimLine(jobs.length === 0 ? 'no unfinished jobs' : jobsTable(jobs, out.style));
+  else
+    out.verbatimLine(
+      jobs.length === 0 ? `no ${state ?? 'unfinished'} jobs` : jobsTable(jobs, out.style),
+    );
   decoder.finish();
 }
 
@@ -231,6 +252,19 @@ async function cancelJob(
   );
   if (answer.warning !== undefined) out.note(`warning: ${answer.warning}`);
   return answer.outcome === 'finished' ? EXIT.failed : EXIT.ok;
+}
+
+async function retryJob(
+  { connect, out, signal }: CommandContext,
+  ...[group, topic, partition, offset]: [string, string, number, number]
+): Promise<void> {
+  const receipt = { topic, partition, offset };
+  const copy = await (await connect()).admin.queues.retry(group, receipt, { signal });
+  out.result(
+    { group, ...copy },
+    (shown) =>
+      `job ${offset} of ${shown.topic}-${partition} ${copy.isRepeat ? 'was already retried' : 'runs again'} as job ${copy.offset}`,
+  );
 }
 
 async function listFailed(

@@ -162,6 +162,7 @@ export function jobText(job: JobStatus): string {
   const { topic, partition, offset, attempts, holder, progress, result, error } = job;
   const facts = Object.entries({
     attempts: attempts || undefined,
+    finished: job.finishedAtMs && new Date(job.finishedAtMs).toISOString(),
     holder,
     progress,
     result,
@@ -196,6 +197,7 @@ export function jobJson(job: JobStatus): object {
     deliverAtMs,
     holder,
     error,
+    finishedAtMs: job.finishedAtMs,
     ...bytesJson('progress', job.progress ?? null),
     ...bytesJson('result', job.result ?? null),
   };

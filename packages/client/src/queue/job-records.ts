@@ -1,8 +1,8 @@
 /** Reads the records of queue jobs directly from their topics, for `admin.queues.peek` and `redrive`. */
-import type { TopicHistory } from '@relevo/domain/timeline';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { bounded, deferred } from '@relevo/client-connection/waiting';
 import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
+import type { DescribedTopic } from '../admin-results.ts';
 import { Consumer } from '../consumer/consumer.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import { Figures } from '../figures.ts';
@@ -19,7 +19,7 @@ export type RawRecord = ConsumedRecord<DefaultData, DefaultData>;
 type Reading = AdminCallOptions & { readonly isolation: Isolation };
 
 export interface RecordsDeps extends LinkDeps {
-  readonly describeTopic: (topic: string, options: AdminCallOptions) => Promise<TopicHistory>;
+  readonly describeTopic: (topic: string, options: AdminCallOptions) => Promise<DescribedTopic>;
   readonly listOffsets: (query: OffsetsQuery) => Promise<readonly Omit<JobReceipt, 'topic'>[]>;
 }
 

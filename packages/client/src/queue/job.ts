@@ -4,6 +4,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { RENEW, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
+import { originOf } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
   DELAY_MAX_MS,
@@ -34,6 +35,11 @@ export interface ReleaseOptions {
 export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRecord<Key, Value> {
   /** 1 for the first delivery. */
   readonly attempt: number;
+  /**
+   * An idempotency key for the job's work: `TOPIC:PARTITION:OFFSET` of the record that was first
+   * sent. Unlike `offset`, it stays the same when the job is retried or redriven.
+   */
+  readonly origin: string;
   /** Aborted when the job is cancelled, its lock is lost, or `timeoutMs` has passed. Stop working then: another worker may get the job. */
   readonly signal: AbortSignal;
   /** Marks the job as done. `result` is stored, and can be read with `admin.queues.job`. */
@@ -97,6 +103,10 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
       DeliveredJob.controllerOf(this).abort(new RelevoError(code, `${jobName(held)}: ${message}`));
       if (isLost) context.onEnded(held);
     };
+  }
+
+  get origin(): string {
+    return originOf({ ...this.#held.record, topic: this.topic });
   }
 
   get signal(): AbortSignal {

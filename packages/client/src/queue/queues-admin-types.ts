@@ -1,6 +1,7 @@
 /** Arguments and results of `admin.queues`. */
 import type { Buffer } from 'node:buffer';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { ListedState } from '@relevo/domain/queue-headers';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
@@ -106,6 +107,12 @@ export interface JobCancellation {
   readonly warning?: string | undefined;
 }
 
+/** The receipt of a failed job's copy. */
+export interface RetriedJob extends JobReceipt {
+  /** True if the copy was there already: from a redrive, another retry, or an attempt of this call whose answer was lost. */
+  readonly isRepeat: boolean;
+}
+
 export interface FailedJobsQuery extends AdminCallOptions {
   /** The most jobs to return, 1 to 1,000. Default: 100. */
   readonly limit?: number;
@@ -128,6 +135,8 @@ export interface JobStatus extends JobReceipt {
   readonly attempts: number;
   /** When a `delayed` job is due, in ms since 1970. */
   readonly deliverAtMs: number | undefined;
+  /** When an `accepted`, `failed` or `cancelled` job has finished, in ms since 1970. */
+  readonly finishedAtMs?: number | undefined;
   /** Who holds a `held` job. The text starts with the worker's member id. */
   readonly holder: string | undefined;
   readonly progress: Buffer | undefined;
@@ -144,6 +153,10 @@ export interface JobWait extends AdminCallOptions {
 export interface QueuePeek extends AdminCallOptions {
   /** Default: all topics of the queue. */
   readonly topic?: string;
+  /** Default: all unfinished jobs. A failed job is no longer listed once it is retried or redriven. */
+  readonly state?: ListedState | undefined;
+  /** Continues a list: pass the last job of the page before. */
+  readonly after?: JobReceipt | undefined;
   /** The most jobs to return, 1 to 1,000. Default: 10. */
   readonly limit?: number;
 }

@@ -3,6 +3,7 @@ import { RpcError } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
+import { LISTED_STATES } from '@relevo/domain/queue-headers';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
@@ -12,10 +13,12 @@ import {
   flag,
   invalid,
   list,
+  oneOf,
   text,
   wholeWithin,
 } from '@relevo/client-connection/options';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
+import { explainOldBroker } from '../admin-calls.ts';
 import { checkCall, checkConfig, configMap } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { checkGroup, checkReset } from '../groups-admin-options.ts';
@@ -40,9 +43,11 @@ import type {
   QueuePeek,
   QueueRedrive,
   RedrivenJobs,
+  RetriedJob,
 } from './queues-admin-types.ts';
 import { redrive } from './redrive.ts';
 
+const PEEK_MAX = 1_000;
 const PAUSED = 'share.paused';
 const FINAL_STATES: readonly JobState[] = ['accepted', 'failed', 'cancelled', 'done'];
 const STATES: readonly JobState[] = ['waiting', 'delayed', 'held', ...FINAL_STATES];
@@ -138,7 +143,10 @@ export class QueuesAdmin {
     await this.#groups.delete(checkGroup(group), options);
   }
 
-  /** Returns a job's state, progress and result. `receipt` is what `producer.send` returned for the job. */
+  /**
+   * Returns a job's state, progress and result. `receipt` is what `producer.send` returned for the job.
+   * After a retry or a redrive, the status and its `offset` are those of the job's newest copy.
+   */
   async job(
     group: string,
     receipt: JobReceipt,
@@ -180,7 +188,27 @@ export class QueuesAdmin {
     };
   }
 
-  /** Lists the jobs that were rejected or ran out of attempts within `resultRetentionMs`, with their errors. */
+  /**
+   * Runs a failed job again, as a copy in its partition. A job gets only one copy, so the call is safe
+   * to repeat; if the copy fails too, retry that. Rejects with INVALID_RECORD_STATE if the job has not
+   * failed, and with RESOURCE_NOT_FOUND if its record is gone.
+   */
+  async retry(
+    group: string,
+    receipt: JobReceipt,
+    options: AdminCallOptions = {},
+  ): Promise<RetriedJob> {
+    checkCall('call of queues.retry', options);
+    const { topic, partition, offset } = checkedReceipt(receipt);
+    const what = `retrying job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
+    const request = { group, topic, partition, offset };
+    const copy = await this.#call(methods.retryJob, request, what, options).catch(
+      (error: unknown) => explainOldBroker(error, 'retry a job'),
+    );
+    return { topic, ...copy };
+  }
+
+  /** Lists the jobs that were rejected or ran out of attempts within `resultRetentionMs`, and have no copy yet. */
   async failed(
     group: string,
     { limit = 100, skip = 0, ...options }: FailedJobsQuery = {},
@@ -224,14 +252,19 @@ export class QueuesAdmin {
     }
   }
 
-  /** The first unfinished jobs, partition by partition. Nothing is locked, and no attempt is counted. */
+  /**
+   * Lists the unfinished jobs, or those in one `state`, with their records, in the order of topic,
+   * partition and offset. Nothing is locked, and no attempt is counted.
+   */
   async peek(
     group: string,
-    { topic: only, limit = 10, ...options }: QueuePeek = {},
+    { topic: only, state, after, limit = 10, ...options }: QueuePeek = {},
   ): Promise<readonly PeekedJob[]> {
     checkCall('call of queues.peek', options);
     wholeWithin('limit', limit, 1, 1000);
     if (only !== undefined) text('topic', only);
+    if (state !== undefined) oneOf('state', state, LISTED_STATES);
+    if (after !== undefined) checkedReceipt(after);
     const { partitions, settings } = await this.describe(group, options);
     if (only !== undefined && partitions.every(({ topic }) => topic !== only)) {
       const message = `queue "${group}" has never read the topic "${only}"; describe the queue to see its topics`;
@@ -245,23 +278,34 @@ export class QueuesAdmin {
       isolation: isCommitted ? 'read_committed' : 'read_uncommitted',
     } as const;
     const peeked: PeekedJob[] = [];
+    const isOfFinished = state !== undefined && FINAL_STATES.includes(state);
     for (const { topic, partition, lag } of partitions) {
-      if (peeked.length === limit) break;
-      if (lag === 0 || topic !== (only ?? topic)) continue;
-      const request = { group, topic, partition, limit: limit - peeked.length };
-      const { jobs } = await this.#call(
-        methods.peekJobs,
-        request,
-        `peeking at queue "${group}"`,
-        options,
-      );
-      peeked.push(
-        ...(await withRecords(
-          this.#deps,
-          jobs.map((job) => statusOf(topic, partition, job)),
-          reading,
-        )),
-      );
+      if ((lag === 0 && !isOfFinished) || topic !== (only ?? topic)) continue;
+      let fromOffset = after === undefined ? 0 : firstOffsetAfter(after, topic, partition);
+      // Some offsets have no record, such as those of aborted transactions, so one call may not fill the list.
+      for (
+        let wanted = limit - peeked.length;
+        fromOffset !== undefined && peeked.length < limit;
+        wanted = PEEK_MAX
+      ) {
+        const request = { group, topic, partition, state: state ?? '', fromOffset, limit: wanted };
+        const { jobs, canSelect } = await this.#call(
+          methods.peekJobs,
+          request,
+          `peeking at queue "${group}"`,
+          options,
+        );
+        if (!canSelect && (state ?? after) !== undefined) {
+          const message =
+            'a broker cannot list jobs with `state` or `after`: upgrade all nodes first';
+          throw new RelevoError('UNSUPPORTED_VERSION', message);
+        }
+        const statuses = jobs.map((job) => statusOf(topic, partition, job));
+        const found = await withRecords(this.#deps, statuses, reading);
+        peeked.push(...found.slice(0, limit - peeked.length));
+        const last = canSelect ? jobs[wanted - 1] : undefined;
+        fromOffset = last && last.offset + 1;
+      }
     }
     return peeked;
   }
@@ -291,7 +335,10 @@ export class QueuesAdmin {
     }
     const allowed = [...queue.partitions.map((one) => one.topic), ...to];
     const targets = new RedriveTargets((await this.#enforcesAcls(options)) ? allowed : 'all');
-    return redrive({ group, topic, targets, limit, dryRun, options }, this.#deps);
+    return redrive(
+      { group, topic, targets, limit, dryRun, options },
+      { ...this.#deps, call: this.#call },
+    );
   }
 
   async #enforcesAcls(options: AdminCallOptions): Promise<boolean> {
@@ -311,6 +358,13 @@ export class QueuesAdmin {
       throw error;
     }
   }
+}
+
+/** Returns the offset at which a list continues in this partition, or undefined if the list has passed the partition. */
+function firstOffsetAfter(last: JobReceipt, topic: string, partition: number): number | undefined {
+  if (topic !== last.topic) return topic > last.topic ? 0 : undefined;
+  if (partition !== last.partition) return partition > last.partition ? 0 : undefined;
+  return last.offset + 1;
 }
 
 function checkedReceipt(receipt: JobReceipt): JobReceipt {

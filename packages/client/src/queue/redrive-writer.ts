@@ -1,15 +1,20 @@
 /**
  * Resends dead letters ("redrive") and commits their offsets in one transaction. The group and the
  * transactional id are both `QUEUE.redrive`, so a new redrive fences one that is still running.
+ * The queue is told where the copies are, before and after the commit (see the brokers' `job-copies.ts`).
  */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { RpcError } from '@relevo/base/ports';
+import { copyHeaders } from '@relevo/client-core/work/job-copy';
+import type { CopyLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
+import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { RelevoError, abortedError } from '@relevo/client-connection/errors';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { Figures } from '../figures.ts';
-import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { Call } from '../groups-admin.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';
 import { RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
@@ -19,14 +24,17 @@ import { transactionOf } from '../transactions/transaction-calls.ts';
 import { Transactor } from '../transactions/transactor.ts';
 import type { TransactionRequest } from '../transactions/transactor.ts';
 import { TIMEOUT_MS } from './job-records.ts';
+import type { RecordsDeps } from './job-records.ts';
 import type { JobReceipt } from './queues-admin-types.ts';
 
 /** If a process dies while resending dead letters, its open transaction blocks consumers for up to this long. */
 const TRANSACTION_TIMEOUT_MS = 30_000;
+/** The default of `max.message.bytes`, for a topic whose settings this user may not see. */
+const BATCH_BYTES_DEFAULT = 1024 * 1024 + 12;
 const NO_MEMBER = { memberId: '', memberEpoch: -1 };
 
 type Bytes = Uint8Array | null;
-export type NewJob = ProducerRecord<Bytes, Bytes>;
+export type RedriveDeps = RecordsDeps & { readonly call: Call };
 
 /** The next offset to read in a dead-letter topic. */
 interface Position extends JobReceipt {
@@ -39,11 +47,17 @@ export class RedriveWriter {
   readonly #group: string;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
-  readonly #deps: LinkDeps;
+  readonly #deps: RedriveDeps;
   readonly #preparer: RecordPreparer<Bytes, Bytes>;
   readonly #transactor: Transactor;
+  /** The size limit of each topic that has got a copy. */
+  readonly #batchBytes = new Map<string, number>();
 
-  constructor(queue: string, { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions, deps: LinkDeps) {
+  constructor(
+    queue: string,
+    { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions,
+    deps: RedriveDeps,
+  ) {
     this.#queue = queue;
     this.#group = redriveId(queue);
     this.#timeoutMs = timeoutMs;
@@ -89,21 +103,72 @@ export class RedriveWriter {
     return offsets;
   }
 
-  write(jobs: readonly NewJob[], position: Position): Promise<void> {
+  async write(jobs: readonly FailedRecord[], position: Position): Promise<void> {
+    const copies: ProducerRecord<Bytes, Bytes>[] = [];
+    for (const job of jobs) {
+      const { topic, partition, key = null, value = null } = job;
+      const headers = copyHeaders(job, await this.#batchBytesOf(topic));
+      copies.push({
+        topic,
+        partition,
+        key,
+        value,
+        headers: headers.map((header) => [header.key, header.value ?? null] as const),
+      });
+    }
+    let links: CopyLink[] = [];
     const group = this.#group;
     const commit = {
       group,
       ...NO_MEMBER,
       offsets: [committedOffset(position)],
     };
-    return this.#transact({
-      work: (open) => transactionOf(open, this.#preparer).send(jobs),
+    await this.#transact({
+      work: async (open) => {
+        const receipts = await transactionOf(open, this.#preparer).send(copies);
+        links = jobs.map(({ topic, partition, offset }, at) => ({
+          topic,
+          partition,
+          offset,
+          copyOffset: receipts[at]?.offset ?? -1,
+        }));
+        await this.#link(links, false);
+      },
       offsets: { group, isEmpty: false, isPermanent: true, requests: () => [commit] },
     });
+    // If this fails, the links stay open, and whoever follows one completes it.
+    await Promise.allSettled([this.#link(links, true)]);
   }
 
   close(): Promise<void> {
     return this.#transactor.close(0);
+  }
+
+  async #link(links: readonly CopyLink[], isCommitted: boolean): Promise<void> {
+    if (links.length === 0) return;
+    const request = { group: this.#queue, links, isCommitted };
+    const what = `telling queue "${this.#queue}" where the copies of its jobs are`;
+    const options = { timeoutMs: this.#timeoutMs, signal: this.#signal };
+    try {
+      await this.#deps.call(QueueAdminService.linkCopies, request, what, options);
+    } catch (error) {
+      // Older brokers keep no links.
+      const cause = error instanceof RelevoError && error.cause;
+      if (!(cause instanceof RpcError && cause.status === 'UNIMPLEMENTED')) throw error;
+    }
+  }
+
+  async #batchBytesOf(topic: string): Promise<number> {
+    const known = this.#batchBytes.get(topic);
+    if (known !== undefined) return known;
+    const options = { timeoutMs: this.#timeoutMs, signal: this.#signal };
+    // If the topic is missing or forbidden, the write reports that.
+    const [found] = await Promise.allSettled([this.#deps.describeTopic(topic, options)]);
+    const config = found.status === 'fulfilled' ? found.value.config : [];
+    const setting = config.find(({ name }) => name === 'max.message.bytes')?.value;
+    const bytes = Math.min(Number(setting ?? BATCH_BYTES_DEFAULT), BATCH_BYTES_MAX);
+    this.#batchBytes.set(topic, bytes);
+    return bytes;
   }
 
   async #transact(request: TransactionRequest<unknown>): Promise<void> {

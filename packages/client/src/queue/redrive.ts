@@ -3,14 +3,15 @@
  * that existed when it began, so a job that fails again is not resent in an endless loop.
  */
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
+import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
 import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { readRange } from './job-records.ts';
-import type { RawRecord, RecordsDeps } from './job-records.ts';
+import type { RawRecord } from './job-records.ts';
 import type { RedrivenJobs } from './queues-admin-types.ts';
 import { RedriveWriter } from './redrive-writer.ts';
-import type { NewJob } from './redrive-writer.ts';
+import type { RedriveDeps } from './redrive-writer.ts';
 
 /** The most dead letters that are resent in one transaction. */
 const STEP_JOBS = 500;
@@ -27,7 +28,7 @@ export interface RedriveTask {
 }
 
 interface Step {
-  readonly jobs: readonly NewJob[];
+  readonly jobs: readonly FailedRecord[];
   readonly skipped: number;
   /** The offset to commit in the dead-letter topic. It stops at the first job whose target topic is not allowed. */
   readonly offset: number;
@@ -36,7 +37,7 @@ interface Step {
 }
 
 /** Sends dead letters back to their topics, starting at the positions that the last redrive committed. */
-export async function redrive(task: RedriveTask, deps: RecordsDeps): Promise<RedrivenJobs> {
+export async function redrive(task: RedriveTask, deps: RedriveDeps): Promise<RedrivenJobs> {
   const { topic, limit, dryRun, options } = task;
   const reading = { ...options, isolation: 'read_committed' } as const;
   const ends = await deps.listOffsets({ ...reading, topic });
@@ -73,7 +74,7 @@ async function* stepsOf(
   limit: number,
 ): AsyncGenerator<Step, void, undefined> {
   let step = {
-    jobs: new Array<NewJob>(),
+    jobs: new Array<FailedRecord>(),
     later: new Array<number>(),
     skipped: 0,
     offset: -1,
@@ -97,14 +98,7 @@ async function* stepsOf(
         continue;
       }
       if (firstWithheld !== undefined) step.later.push(offset);
-      const own = letter.headers.map((header) => [header.key, header.value ?? null] as const);
-      step.jobs.push({
-        topic: letter.topic,
-        partition: letter.partition,
-        key,
-        value,
-        headers: own,
-      });
+      step.jobs.push({ ...letter, key: key ?? undefined, value: value ?? undefined });
       step.bytes += value?.length ?? 0;
       if (--left > 0 && step.jobs.length < STEP_JOBS && step.bytes < STEP_BYTES) continue;
       yield step;

@@ -31,6 +31,7 @@ export const ROUTES = {
   removeSchedule: ['DELETE', '/v1/schedules/{topic}/{name}'],
   listQueues: ['GET', '/v1/queues'],
   describeQueue: ['GET', '/v1/queues/{queue}'],
+  retryJob: ['POST', '/v1/queues/{queue}/retry'],
   peekJobs: ['GET', '/v1/queues/{queue}/jobs'],
   alterQueueSettings: ['PATCH', '/v1/queues/{queue}/settings'],
   deleteQueue: ['DELETE', '/v1/queues/{queue}'],

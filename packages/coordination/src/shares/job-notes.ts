@@ -8,6 +8,7 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
+import type { FinishedState } from '@relevo/domain/queue-headers';
 import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
 import { shareJobNoteRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { ShareJobNoteKey } from '@relevo/kafka-protocol/gen/share-job-note-key';
@@ -28,6 +29,8 @@ const KIND = {
   failed: 5,
   cancelling: 6,
   cancelled: 7,
+  /** The offset of the job's copy in decimal, followed by `OPEN_MARK` until the copy is known to be committed. */
+  copy: 8,
 } as const;
 /** The kind of the note that has the highest offset of a forgotten failure, in decimal. It is stored under offset 0. */
 const FORGOTTEN_KIND = 64;
@@ -46,6 +49,7 @@ const FROZEN_BYTES_MIN = 256 * 1024;
 const EVICTIONS_PER_WRITE_MAX = 5_000;
 /** An eviction also frees this part of a queue's notes, so that not every write needs one. */
 const HEADROOM_PART = 1 / 64;
+const OPEN_MARK = '?';
 const NO_DATA: Uint8Array = new Uint8Array(0);
 const NO_REASON = utf8Encode('the worker rejected the job without a reason');
 const NO_ERROR = utf8Encode('the job was released without an error until it had no attempts left');
@@ -106,11 +110,36 @@ export class JobNotes {
     return [...(this.#cancelling.get(storeId) ?? [])].sort((a, b) => a - b);
   }
 
-  /** Returns the errors of all jobs that have failed for good, newest first. */
-  failed(wallMs: number): Note[] {
-    return [...this.#ofFailed.notes.values()]
-      .filter(({ expiresMs }) => expiresMs > wallMs)
+  /** Returns the outcomes of the jobs in these stores that have ended in `state` and have no copy, newest first. */
+  finished(state: FinishedState, stores: Pick<ReadonlySet<string>, 'has'>, wallMs: number): Note[] {
+    const kind = KIND[state];
+    return [...this.#shelfOf(kind).notes.values()]
+      .filter(({ key, expiresMs }) => key.kind === kind && expiresMs > wallMs)
+      .filter(({ key }) => stores.has(key.storeId) && !this.#copyOf(key)?.isCommitted)
       .reverse();
+  }
+
+  /**
+   * Returns the log records that let jobs lead to their copies. A call can arrive late, so a
+   * committed copy beats an open one, and otherwise the later copy wins.
+   */
+  link(
+    links: readonly (Omit<ShareJobNoteKey, 'kind'> & { readonly copyOffset: number })[],
+    isCommitted: boolean,
+    wallMs: number,
+  ): CoordinatorRecord[] {
+    const records = links[0] === undefined ? [] : this.#makeRoom(links[0].storeId);
+    for (const { storeId, offset, copyOffset } of links) {
+      const key = { storeId, offset, kind: KIND.copy };
+      const known = this.#copyOf(key);
+      const isStale =
+        known?.isCommitted === isCommitted ? copyOffset <= known.offset : known?.isCommitted;
+      if (isStale) continue;
+      const data = utf8Encode(`${copyOffset}${isCommitted ? '' : OPEN_MARK}`);
+      const note = { deliveryCount: 0, data, timeMs: 0, expiresMs: wallMs + UNFINISHED_MS };
+      records.push(recordOf(shareJobNoteRecord, key, note));
+    }
+    return records;
   }
 
   historyOf(storeId: string, offset: number, wallMs: number): JobHistory {
@@ -130,6 +159,8 @@ export class JobNotes {
       mayHaveFailed: (mayHaveFailed && !hasOutcome) || undefined,
       progress: notes[KIND.progress]?.data,
       result: accepted?.data,
+      finishedAtMs: (accepted ?? failed ?? notes[KIND.cancelled])?.timeMs || undefined,
+      copy: copyIn(notes[KIND.copy]),
       error,
       firstError: textOf(notes[KIND.firstError]) ?? error,
       isRejected: notes[KIND.rejected] !== undefined,
@@ -150,15 +181,8 @@ export class JobNotes {
       jobs.set(event.offset, notes);
       apply(event, notes, wallMs, retentionMs);
     }
-    const evicted = this.#evictions(storeId);
     const unstored = retentionMs > 0 ? [] : events.filter(({ type }) => type === 'failed');
-    const records = [
-      ...this.#forget([
-        ...evicted.filter(({ kind }) => this.#shelfOf(kind) === this.#ofFailed),
-        ...unstored.map(({ offset }) => ({ storeId, offset })),
-      ]),
-      ...evicted.map((key) => recordOf(shareJobNoteRecord, key)),
-    ];
+    const records = this.#makeRoom(storeId, unstored);
     for (const [offset, notes] of jobs) {
       for (const [kind, before] of this.#ofJob(storeId, offset).entries()) {
         if (notes[kind] === before) continue;
@@ -215,8 +239,13 @@ export class JobNotes {
     else if (offsets.delete(key.offset) && offsets.size === 0) this.#cancelling.delete(key.storeId);
   }
 
+  #copyOf(job: ShareJobNoteKey): JobHistory['copy'] {
+    return copyIn(this.#ofFailed.notes.get(nameOf({ ...job, kind: KIND.copy })));
+  }
+
   #shelfOf(kind: number): Shelf {
-    if (kind === KIND.failed) return this.#ofFailed;
+    // A job's error is older than the link to its copy, and so is evicted first. Otherwise the job could be retried twice.
+    if (kind === KIND.failed || kind === KIND.copy) return this.#ofFailed;
     if (kind === KIND.cancelling) return this.#ofCancelling;
     if (kind === FORGOTTEN_KIND) return this.#ofForgotten;
     return kind === KIND.accepted || kind === KIND.cancelled
@@ -248,6 +277,18 @@ export class JobNotes {
         shareJobNoteValue({ expiresMs: Number.MAX_SAFE_INTEGER, data: utf8Encode(String(offset)) }),
       ),
     );
+  }
+
+  /** Returns the records that evict notes for the store `storeId`. Its `unstored` failures are forgotten with them. */
+  #makeRoom(storeId: string, unstored: readonly JobEvent[] = []): CoordinatorRecord[] {
+    const evicted = this.#evictions(storeId);
+    return [
+      ...this.#forget([
+        ...evicted.filter(({ kind }) => this.#shelfOf(kind) === this.#ofFailed),
+        ...unstored.map(({ offset }) => ({ storeId, offset })),
+      ]),
+      ...evicted.map((key) => recordOf(shareJobNoteRecord, key)),
+    ];
   }
 
   /** Chooses the notes that must go before the store `writer` adds some. */
@@ -309,7 +350,7 @@ function apply(event: JobEvent, notes: NotesOfJob, wallMs: number, retentionMs: 
     type === 'failed'
       ? (lastErrorIn(notes)?.data ?? (notes[KIND.rejected] ? NO_REASON : NO_ERROR))
       : (event.data ?? NO_DATA);
-  const note = { deliveryCount, data, expiresMs: wallMs + UNFINISHED_MS };
+  const note = { deliveryCount, data, timeMs: 0, expiresMs: wallMs + UNFINISHED_MS };
   if (type === 'error') notes[notes[KIND.firstError] ? KIND.lastError : KIND.firstError] = note;
   else if (type === 'rejected' || type === 'progress') notes[KIND[type]] = note;
   else if (type === 'cancelling')
@@ -317,8 +358,14 @@ function apply(event: JobEvent, notes: NotesOfJob, wallMs: number, retentionMs: 
   else {
     for (const kind of KINDS_OF_UNFINISHED) notes[kind] = undefined;
     if (type !== 'done' && retentionMs > 0)
-      notes[KIND[type]] = { ...note, expiresMs: wallMs + retentionMs };
+      notes[KIND[type]] = { ...note, timeMs: wallMs, expiresMs: wallMs + retentionMs };
   }
+}
+
+function copyIn(note: ShareJobNoteValue | undefined): JobHistory['copy'] {
+  const text = textOf(note);
+  if (text === undefined) return undefined;
+  return { offset: Number.parseInt(text, 10), isCommitted: !text.endsWith(OPEN_MARK) };
 }
 
 const lastErrorIn = (notes: NotesOfJob): ShareJobNoteValue | undefined =>

@@ -1,4 +1,5 @@
 /** The calls of the share coordinator. Leaders of partitions keep the state of their share partitions there. */
+import type { FinishedState } from '@relevo/domain/queue-headers';
 import type { LowestOffset } from '../groups/group-calls.ts';
 import type { JobStatus, OffsetRange } from './share-types.ts';
 
@@ -127,6 +128,16 @@ interface OfGroup {
   readonly group: string;
 }
 
+/** Says where the copies of failed jobs are. Each is in the partition of its job. */
+export interface CopyLinks extends OfGroup {
+  readonly links: readonly (Omit<SharePartitionId, 'group'> & {
+    readonly offset: number;
+    readonly copyOffset: number;
+  })[];
+  /** False: the copies are in a transaction that may still abort. */
+  readonly isCommitted: boolean;
+}
+
 export type ShareCalls = {
   /** Loads a share partition's state for its leader, and bumps the state epoch to fence earlier leaders. */
   readonly open: [OpenRequest, { readonly state?: OpenedState }];
@@ -141,12 +152,17 @@ export type ShareCalls = {
   ];
   /** Fails if the coordinator lacks the memory to remember another cancelled job. */
   readonly admitCancellation: [OfGroup, null];
-  /** Lists the jobs in these topics that have failed for good, newest first. */
+  readonly linkCopies: [CopyLinks, null];
+  /** Lists the jobs in these topics that have failed for good and have no copy, newest first. */
   readonly failed: [
     OfGroup & {
       readonly topicIds: readonly string[];
       readonly skip: number;
       readonly limit: number;
+      /** Lists one partition's jobs in `state` instead, by offset and without errors. It needs `JOB_NAMES_LEVEL`. */
+      readonly only?:
+        | { readonly partition: number; readonly state: FinishedState; readonly from: number }
+        | undefined;
     },
     { readonly jobs: readonly FailedJob[]; readonly total: number },
   ];

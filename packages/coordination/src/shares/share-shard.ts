@@ -30,6 +30,7 @@ import { JobNotes } from './job-notes.ts';
 import { PermitWaits } from './permit-waits.ts';
 import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
+  CopyLinks,
   OpenRequest,
   PartitionStart,
   ShareCalls,
@@ -183,6 +184,8 @@ export class ShareShard implements Shard<
       }
       case 'admitCancellation':
         return { response: null };
+      case 'linkCopies':
+        return this.#link(request, now);
       case 'failed':
         return this.#failed(request, now);
       case 'permitWait':
@@ -263,13 +266,39 @@ export class ShareShard implements Shard<
     };
   }
 
-  #failed({ group, topicIds, skip, limit }: ShareCalls['failed'][0], now: Now): Answer<'failed'> {
-    const states = this.#states.ofGroup(group).filter(({ key }) => topicIds.includes(key.topicId));
+  #link({ group, links, isCommitted }: CopyLinks, now: Now): Answer<'linkCopies'> {
+    const known = links.flatMap((link) => {
+      const storeId = this.#states.find({ ...link, group })?.writer.storeId;
+      return storeId === undefined ? [] : [{ ...link, storeId }];
+    });
+    return { response: null, records: this.#notes.link(known, isCommitted, now.wallMs) };
+  }
+
+  #failed(
+    { group, topicIds, skip, limit, only }: ShareCalls['failed'][0],
+    now: Now,
+  ): Answer<'failed'> {
+    const states = this.#states
+      .ofGroup(group)
+      .filter(
+        ({ key }) =>
+          topicIds.includes(key.topicId) && key.partition === (only?.partition ?? key.partition),
+      );
     const stores = new Map(states.map(({ key, writer }) => [writer.storeId, key]));
-    const all = this.#notes.failed(now.wallMs).filter(({ key }) => stores.has(key.storeId));
+    let all = this.#notes.finished(only?.state ?? 'failed', stores, now.wallMs);
+    if (only !== undefined)
+      all = all
+        .filter(({ key }) => key.offset >= only.from)
+        .sort((a, b) => a.key.offset - b.key.offset);
     const jobs = all.slice(skip, skip + limit).map(({ key, deliveryCount: attempts, data }) => {
       const { topicId, partition } = defined(stores.get(key.storeId), 'the store of a listed job');
-      return { topicId, partition, offset: key.offset, attempts, error: utf8Decode(data) };
+      return {
+        topicId,
+        partition,
+        offset: key.offset,
+        attempts,
+        error: only ? '' : utf8Decode(data),
+      };
     });
     return { response: { jobs, total: all.length } };
   }

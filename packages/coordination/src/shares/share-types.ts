@@ -74,6 +74,10 @@ export interface JobStatus {
   readonly result?: Uint8Array | undefined;
   /** The error of the last failed attempt, or the reason of the rejection. */
   readonly error?: string | undefined;
+  /** When the job has finished, in ms since 1970. It is known as long as the job's outcome. */
+  readonly finishedAtMs?: number | undefined;
+  /** Where a retry or a redrive has written the job again. The copy may be aborted, unless `isCommitted`. */
+  readonly copy?: { readonly offset: number; readonly isCommitted: boolean } | undefined;
 }
 
 /** The job that holds up a whole share partition. See `QueueStall` in `queue_admin.proto`. */

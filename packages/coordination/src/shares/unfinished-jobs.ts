@@ -120,17 +120,24 @@ export class UnfinishedJobs {
     return { state: 'delayed', deliveryCount: job.deliveryCount, deliverAtMs: job.dueMs };
   }
 
-  firstOffsets(limit: number, highWatermark: number): number[] {
-    const lastOffset = Math.min(highWatermark, this.endOffset + limit + this.cancelled.length) - 1;
-    const unseen = { firstOffset: this.endOffset, lastOffset };
+  /** Returns the lowest offsets of unfinished jobs, starting at `from`, and only those in `state` if that is given. */
+  firstOffsets(limit: number, highWatermark: number, from = 0, state?: string): number[] {
+    const firstOffset = Math.max(from, this.endOffset);
+    const lastOffset = Math.min(highWatermark, firstOffset + limit + this.cancelled.length) - 1;
+    const unseen = { firstOffset, lastOffset };
     const delayed: number[] = [];
-    for (const { offset } of this.delayed.between(0, Infinity)) {
+    for (const { offset } of this.delayed.between(from, Infinity)) {
       if (delayed.push(offset) >= limit) break;
     }
-    const others = [...this.window.ranges.slice(0, limit), unseen]
+    const others = [...this.window.ranges, unseen]
       .flatMap(offsetsOf)
-      .filter((offset) => offset < this.endOffset || !this.isCancelled(offset));
-    return [...delayed, ...others].sort((a, b) => a - b).slice(0, limit);
+      .filter((offset) => offset >= from && (offset < this.endOffset || !this.isCancelled(offset)));
+    return [...delayed, ...others]
+      .filter(
+        (offset) => state === undefined || this.statusOf(offset, highWatermark).state === state,
+      )
+      .sort((a, b) => a - b)
+      .slice(0, limit);
   }
 
   #seal(): StateChange {

@@ -1,4 +1,4 @@
-import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
+import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX, LISTED_STATES } from '@relevo/domain/queue-headers';
 import { z } from 'zod';
 import {
   boolean,
@@ -37,7 +37,7 @@ const deadLetters = z
   .optional()
   .describe('Missing: the queue has no dead-letter topic.');
 const preview = record
-  .pick({ key: true, keyEncoding: true, valueEncoding: true })
+  .pick({ timestamp: true, key: true, keyEncoding: true, valueEncoding: true })
   .extend({ value: string.nullable(), isCut: boolean, ...decoding })
   .optional()
   .describe('Missing: the record is deleted, or was not reached in time.');
@@ -56,7 +56,16 @@ export const QUEUE_ROUTES = {
       decode,
     }),
     output: z.object({
-      jobs: z.array(record.extend({ token: string, attempt: number, lockMs })),
+      jobs: z.array(
+        record.extend({
+          token: string,
+          attempt: number,
+          lockMs,
+          origin: string.describe(
+            'An idempotency key. It stays the same when the job is retried or redriven.',
+          ),
+        }),
+      ),
       warnings,
     }),
   },
@@ -113,6 +122,17 @@ export const QUEUE_ROUTES = {
       warnings: warnings.describe(
         'Why the name may be wrong: no worker has ever joined the queue.',
       ),
+    }),
+  },
+  retryJob: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/retry',
+    summary: 'Write a failed job to its partition again. A repeat returns the same copy',
+    input: z.strictObject({ queue: name, topic: name, partition: index, offset }),
+    output: z.object({
+      partition: number,
+      offset: number.describe('Of the copy.'),
+      isRepeat: boolean.describe('An earlier retry or redrive has made the copy.'),
     }),
   },
   listQueues: {
@@ -176,12 +196,15 @@ export const QUEUE_ROUTES = {
   peekJobs: {
     method: 'GET',
     path: '/v1/queues/{queue}/jobs',
-    summary: 'The first unfinished jobs of a partition. Nothing is locked',
+    summary:
+      'The first unfinished jobs of a partition, or the first in one state. Nothing is locked',
     input: z.strictObject({
       queue: name,
       topic: name,
       partition: index,
       limit: z.int().min(1).max(1_000).default(100),
+      state: z.enum(LISTED_STATES).optional(),
+      fromOffset: offset.optional().describe('The lowest offset to list.'),
       preview: flag.describe('Add the first 256 characters of each key and value.'),
       decode,
     }),

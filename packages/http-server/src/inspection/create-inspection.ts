@@ -5,6 +5,8 @@ import { DeadLetterCounts } from './dead-letter-counts.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { Fates } from './fates.ts';
 import type { FatesDeps } from './fates.ts';
+import { JobRetries } from './job-retries.ts';
+import type { JobRetriesDeps } from './job-retries.ts';
 import { NewestRecords } from './newest-records.ts';
 import type { NewestRecordsDeps } from './newest-records.ts';
 import { Overview } from './overview.ts';
@@ -26,12 +28,14 @@ export interface InspectionServices {
   readonly deadLetterCounts: DeadLetterCounts;
   readonly scanner: Scanner;
   readonly redrives: Redrives;
+  readonly jobRetries: JobRetries;
   readonly fates: Fates;
   readonly topicConsumers: TopicConsumers;
 }
 
 type Deps = ActivityDeps &
   FatesDeps &
+  JobRetriesDeps &
   NewestRecordsDeps &
   OverviewDeps &
   RedrivesDeps &
@@ -42,6 +46,7 @@ type Deps = ActivityDeps &
 export function createInspection(below: Omit<Deps, keyof InspectionServices>): InspectionServices {
   const deps = { ...below, scanner: new Scanner(below), overview: new Overview(below) };
   const deadLetters = new DeadLetters(deps);
+  const redrives = new Redrives(deps);
   return {
     activity: new Activity(deps),
     overview: deps.overview,
@@ -51,7 +56,8 @@ export function createInspection(below: Omit<Deps, keyof InspectionServices>): I
     deadLetters,
     deadLetterCounts: new DeadLetterCounts(deps),
     scanner: deps.scanner,
-    redrives: new Redrives(deps),
+    redrives,
+    jobRetries: new JobRetries({ ...deps, redrives }),
     fates: new Fates({ ...deps, deadLetters }),
   };
 }

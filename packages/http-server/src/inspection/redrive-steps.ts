@@ -5,13 +5,13 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
+import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { matchesError } from '@relevo/client-core/work/redrive-position';
 import type { ErrorFilter } from '@relevo/client-core/work/redrive-position';
 import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { sizeOf } from '@relevo/services/relay/consumed-messages';
 import { copyOf } from '@relevo/services/relay/decoded-batches';
-import type { PlainRecord } from '@relevo/services/relay/records';
 import { PAGE_BYTES } from '../stateless/pages.ts';
 import type { Backlog } from './redrive-positions.ts';
 import type { Scanner } from './scanner.ts';
@@ -39,7 +39,7 @@ export interface Selection {
 }
 
 /** One batch of dead-letter records to resend, keyed by the topic that they originally came from. */
-export type Step = ReadonlyMap<string, readonly PlainRecord[]>;
+export type Step = ReadonlyMap<string, readonly FailedRecord[]>;
 
 export function errorFilterOf({
   errorId,
@@ -89,7 +89,7 @@ export class RedriveSteps {
   ): Promise<Step> {
     const { scan, position } = this.#backlog;
     const filter = this.#filter;
-    const step = new Map<string, PlainRecord[]>();
+    const step = new Map<string, FailedRecord[]>();
     const taken: number[] = [];
     let bytes = 0;
     const visit = (record: ConsumedRecord): boolean => {
@@ -107,7 +107,7 @@ export class RedriveSteps {
       }
       const { key, value, headers } = copyOf({ ...record, headers: letter.headers });
       const jobs = step.get(letter.topic) ?? [];
-      jobs.push({ key, value, headers, partition: letter.partition });
+      jobs.push({ ...letter, key, value, headers });
       step.set(letter.topic, jobs);
       bytes += sizeOf(record);
       return taken.push(offset) < limit && bytes < PAGE_BYTES;

@@ -4,9 +4,12 @@
  * sent exactly once. A new redrive fences the previous redrive's producer. Discarding letters works
  * the same way, but commits only the position.
  */
+import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
+import { copyHeaders } from '@relevo/client-core/work/job-copy';
+import type { CopyLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import { METADATA_VERSION, REDRIVE_MARKS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
@@ -25,7 +28,6 @@ import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { buildBatch } from '@relevo/services/relay/plain-jobs';
 import { portionsOf } from '@relevo/services/relay/portions';
-import type { PlainRecord } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
 import type { Transactions } from '@relevo/transactions/services/transactions';
 import { atCoordinator } from '../stateless/group-takes.ts';
@@ -146,7 +148,7 @@ export class Redrives {
     request: Redrive,
     progress: { settled: number },
   ): Promise<Redriven> {
-    const { transactions } = this.#deps;
+    const { transactions, queues } = this.#deps;
     const transactionalId = positionGroup(topic, request.group);
     const init = {
       transactionalId,
@@ -162,6 +164,7 @@ export class Redrives {
       );
     };
     const redriven = await this.#steps(topic, request, async (step, { scan, position }) => {
+      const links: CopyLink[] = [];
       try {
         // Add the redrive's progress to the transaction first, as an offset commit. If the
         // coordinator refuses the commit as too large, no record has been written yet.
@@ -179,7 +182,10 @@ export class Redrives {
         if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
         if (request.discards !== true)
           for (const [name, records] of step)
-            await this.#write(caller, { ...producer, transactionalId }, name, records);
+            links.push(
+              ...(await this.#write(caller, { ...producer, transactionalId }, name, records)),
+            );
+        await withRetries(this.#deps, () => queues.copies.link(request.group, links, false));
       } catch (error) {
         // If the abort fails too, the transaction's timeout aborts it.
         await Promise.allSettled([end('abort')]);
@@ -187,6 +193,8 @@ export class Redrives {
       }
       await end('commit');
       for (const { length } of step.values()) progress.settled += length;
+      // If this fails, the links stay open, and whoever follows one completes it.
+      await Promise.allSettled([queues.copies.link(request.group, links, true)]);
     });
     // Read the redrive's committed offsets, only because that read waits for the last transaction's
     // commit marker. The next summary of dead letters then reflects this redrive.
@@ -243,8 +251,8 @@ export class Redrives {
     caller: Caller,
     writer: ProducerClaim,
     name: string,
-    records: readonly PlainRecord[],
-  ): Promise<void> {
+    jobs: readonly FailedRecord[],
+  ): Promise<CopyLink[]> {
     const { access, relay, leaders, scanner, crc32c } = this.#deps;
     access.check(caller, 'produce', 'topic', name);
     const topic = await relay.producer.topic(name);
@@ -254,11 +262,14 @@ export class Redrives {
       isTransactional: true,
     } as const;
     const sequences = new Map<number, number>();
-    for (const portion of portionsOf(name, records, relay.producer.layoutOf(topic))) {
+    const layout = relay.producer.layoutOf(topic);
+    const records = jobs.map((job) => ({ ...job, headers: copyHeaders(job, layout.batchBytes) }));
+    const links: CopyLink[] = [];
+    for (const portion of portionsOf(name, records, layout)) {
       const at = { topicId: topic.id, partition: portion.partition };
       const baseSequence = sequences.get(at.partition) ?? 0;
       sequences.set(at.partition, baseSequence + portion.records.length);
-      await withRetries(this.#deps, async () => {
+      const baseOffset = await withRetries(this.#deps, async () => {
         const batch = buildBatch([portion], { ...identity, baseSequence }, crc32c);
         const answer = await leaders.append(scanner.leaderOf(at), {
           ...at,
@@ -268,8 +279,14 @@ export class Redrives {
           transactionalId: writer.transactionalId,
         });
         if (answer.kind === 'refused') throw new ApiError(answer.code, answer.message);
+        return answer.baseOffset;
       });
+      for (const [nth, { index }] of portion.records.entries()) {
+        const { partition, offset } = defined(jobs[index], 'the job of a copy');
+        links.push({ topic: name, partition, offset, copyOffset: baseOffset + nth });
+      }
     }
+    return links;
   }
 
   async #backlogs(topic: LiveTopic, { group, execute, ends }: Redrive): Promise<Backlog[]> {

@@ -6,11 +6,15 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
+import type { CopyLink } from '@relevo/client-core/work/job-copy';
+import { redriveId } from '@relevo/client-core/work/redrive-id';
+import { JOB_NAMES_LEVEL, METADATA_VERSION } from '@relevo/controller/features';
 import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/group-config';
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
+import { FINISHED_STATES, LISTED_STATES } from '@relevo/domain/queue-headers';
 import { withVisibleReport } from '@relevo/domain/reader-report';
 import { ResetPlanner, checkPlans } from '@relevo/groups/reset-planner';
 import type {
@@ -31,6 +35,8 @@ import { ignoreApiError } from '../shares/share-admin.ts';
 import { hasJobsLevel, jobsLevelRefusal } from '../shares/jobs-level.ts';
 import type { ShareStart } from '../shares/share-io.ts';
 import { deadLetterOwner } from '@relevo/services/core/owners';
+import { JobCopies } from './job-copies.ts';
+import type { JobCopiesDeps } from './job-copies.ts';
 import {
   authorizeDeadLetters,
   checkNotOwnTopic,
@@ -55,7 +61,7 @@ const UNKNOWN_TOPIC: Refusal = {
   message: 'the topic does not exist',
 };
 
-export type QueueAdminDeps = ResetPlannerDeps & WorkerDeps;
+export type QueueAdminDeps = ResetPlannerDeps & WorkerDeps & JobCopiesDeps;
 
 /** See `CancelJobResponse` in `queue_admin.proto`. */
 export interface Cancellation {
@@ -107,6 +113,7 @@ interface InQueue {
 }
 
 export class QueueAdmin {
+  readonly copies: JobCopies;
   readonly #deps: QueueAdminDeps;
   readonly #access: Access;
   readonly #settings: QueueSettings;
@@ -116,6 +123,7 @@ export class QueueAdmin {
     this.#deps = deps;
     this.#access = deps.access;
     this.#settings = deps.queueSettings;
+    this.copies = new JobCopies(deps);
     this.#planner = new ResetPlanner(deps);
   }
 
@@ -218,21 +226,55 @@ export class QueueAdmin {
     }));
   }
 
-  /** The first `limit` unfinished jobs of a partition. Nothing is locked. */
+  /** The first `limit` unfinished jobs of a partition, or the first in `state`. Nothing is locked. */
   async peek(
     caller: Caller,
-    request: InQueue & { readonly limit: number },
+    request: InQueue & {
+      readonly limit: number;
+      readonly state?: string | undefined;
+      readonly fromOffset?: number | undefined;
+    },
   ): Promise<readonly PeekedJob[]> {
-    const { group, limit } = request;
+    const { group, limit, fromOffset: from = 0 } = request;
     checkLimit(limit);
-    return this.#deps.shares.peek(group, await this.#peekAt(caller, request), limit);
+    const state = LISTED_STATES.find((one) => one === request.state);
+    if (request.state && state === undefined)
+      throw new ApiError('INVALID_REQUEST', `the state must be one of ${LISTED_STATES.join(', ')}`);
+    const at = await this.#peekAt(caller, request);
+    if (from > 0 || FINISHED_STATES.some((one) => one === state))
+      await this.#checkCopiesLevel('this list of jobs');
+    return this.#deps.shares.peek(group, at, limit, { state, from });
   }
 
+  /** Checks that the caller may retry jobs in this partition, and returns its address. */
+  async admitRetry(caller: Caller, request: InQueue): Promise<PartitionAddress> {
+    const at = await this.#peekAt(caller, request, 'cancelJobs');
+    this.#access.check(caller, 'produce', 'topic', request.topic);
+    await this.#checkCopiesLevel('retrying a job');
+    return at;
+  }
+
+  /** Stores the links of a client that redrives dead letters. It needs only rights that the redrive needs anyway. */
+  async linkCopies(
+    caller: Caller,
+    {
+      group,
+      links,
+      isCommitted,
+    }: { group: string; links: readonly CopyLink[]; isCommitted: boolean },
+  ): Promise<void> {
+    this.#access.check(caller, 'commitOffsets', 'group', redriveId(group));
+    checkLimit(links.length);
+    for (const { topic } of links) this.#access.check(caller, 'produce', 'topic', topic);
+    await this.copies.link(group, links, isCommitted);
+  }
+
+  /** The status of a job. After a retry or a redrive, it is that of the newest copy, with the copy's offset. */
   async job(caller: Caller, request: InQueue & { readonly offset: number }): Promise<PeekedJob> {
     const { group, offset } = request;
     if (offset < 0) throw new ApiError('INVALID_REQUEST', `offset ${offset} is below 0`);
     const at = await this.#peekAt(caller, request);
-    return { ...(await this.#deps.shares.status(group, at, offset)), offset };
+    return this.copies.newest(group, at, offset);
   }
 
   async cancel(
@@ -240,11 +282,12 @@ export class QueueAdmin {
     request: InQueue & { readonly offset: number },
   ): Promise<Cancellation> {
     const { shares } = this.#deps;
-    const { group, offset } = request;
+    const { group } = request;
     const at = await this.#peekAt(caller, request, 'cancelJobs');
     await this.#checkJobsLevel('cancelling a job');
+    const { offset, state: before } = await this.copies.newest(group, at, request.offset);
     const hasStartedQueue =
-      (await shares.status(group, at, offset)).state === 'unknown' &&
+      before === 'unknown' &&
       !(await shares.describe(group)).some(
         (one) => one.topicId === at.topicId && one.partition === at.partition,
       );
@@ -457,6 +500,13 @@ export class QueueAdmin {
     if (!hasJobsLevel(image())) await freshness.untilCurrent();
     const refusal = jobsLevelRefusal(image(), action);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+  }
+
+  async #checkCopiesLevel(action: string): Promise<void> {
+    if (!this.copies.areSupported) await this.#deps.freshness.untilCurrent();
+    if (this.copies.areSupported) return;
+    const message = `${action} needs ${METADATA_VERSION} ${JOB_NAMES_LEVEL}: upgrade all nodes first`;
+    throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 
   async #peekAt(

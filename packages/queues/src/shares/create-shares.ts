@@ -79,7 +79,7 @@ export function createShares(
     ),
   };
   const led = new LedShares(deps);
-  const admin = new ShareAdmin(led, nodeDeps.brokerCalls, deps);
+  const admin = new ShareAdmin(brokerId(config['node.id']), led, nodeDeps.brokerCalls, deps);
   const reminders = new DeadLetterReminders(led, nodeDeps.brokerCalls, deps);
   const shares: ShareIo = {
     start: (group, at) => led.start(group, at),
@@ -96,14 +96,15 @@ export function createShares(
     failed: (query) => admin.failed(query),
     describe: (group) => admin.describe(group),
     status: (group, at, offset) => admin.status(group, at, offset),
-    peek: (group, at, limit) => admin.peek(group, at, limit),
+    peek: (group, at, limit, selection) => admin.peek(group, at, limit, selection),
+    link: (links) => admin.link(links),
     reset: (group, starts) => admin.reset(group, starts),
     delete: (group, topicIds) => admin.delete(group, topicIds),
   };
   const component: Component = {
     name: 'share partitions and their coordinators',
     start: () => minOffsets.start(),
-    routes: () => rateLimits.routes(),
+    routes: () => [...rateLimits.routes(), ...admin.routes()],
     imageChanged: (delta) => {
       rateLimits.imageChanged();
       coordinators.imageChanged(delta);

@@ -3,10 +3,17 @@
  * coordinator and to the leaders of its partitions.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Route } from '@relevo/base/ports';
 import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
-import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type {
+  CopyLinks,
+  ShareCalls,
+  SharePartitionId,
+} from '@relevo/coordination/shares/share-calls';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
+import { FINISHED_STATES } from '@relevo/domain/queue-headers';
 import { retrying } from '@relevo/node/coordinators/retries';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
@@ -16,13 +23,14 @@ import type {
   ShareQuery,
 } from '@relevo/node/peers/calls/queues';
 import { INSPECT_SHARE, UNLOAD_SHARE } from '@relevo/node/peers/calls/queues';
+import { linksRoute, sendLinks } from '@relevo/node/peers/copy-link-calls';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { groupRefusal } from './led-shares.ts';
 import type { LedShares } from './led-shares.ts';
 import { leaderOf, topicAt } from './partition-leaders.ts';
 import { RunningShare } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
-import type { ShareStart } from './share-io.ts';
+import type { JobSelection, ShareStart } from './share-io.ts';
 
 const PEEK_MAX = 1_000;
 /** The most jobs whose errors and progress are fetched in one call to the share coordinator. Each can be large. */
@@ -33,14 +41,18 @@ const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 
 /** Inspects, resets and deletes the state of share groups. See `ShareIo` for the methods. */
 export class ShareAdmin {
+  readonly #localId: BrokerId;
   readonly #shares: LedShares;
   readonly #deps: ShareDeps;
+  readonly #brokerCalls: BrokerCalls;
   readonly #inspect: BrokerCall<ShareQuery, LeaderView>;
   readonly #unload: BrokerCall<SharePartitionId, null>;
 
-  constructor(shares: LedShares, brokerCalls: BrokerCalls, deps: ShareDeps) {
+  constructor(localId: BrokerId, shares: LedShares, brokerCalls: BrokerCalls, deps: ShareDeps) {
+    this.#localId = localId;
     this.#shares = shares;
     this.#deps = deps;
+    this.#brokerCalls = brokerCalls;
     this.#inspect = brokerCalls.define(INSPECT_SHARE, (question: ShareQuery) =>
       this.#inspectHere(question),
     );
@@ -79,8 +91,45 @@ export class ShareAdmin {
     return this.#call(query.group, 'failed', query);
   }
 
-  peek(group: string, at: PartitionAddress, limit: number): Promise<readonly PeekedJob[]> {
-    return this.#jobs({ ...idOf(group, at), limit: Math.min(limit, PEEK_MAX) });
+  async peek(
+    group: string,
+    at: PartitionAddress,
+    wanted: number,
+    { state, from = 0 }: JobSelection = {},
+  ): Promise<readonly PeekedJob[]> {
+    const [id, limit] = [idOf(group, at), Math.min(wanted, PEEK_MAX)];
+    const finished = FINISHED_STATES.find((one) => one === state);
+    if (finished === undefined) {
+      const jobs = await this.#jobs({ ...id, limit, from, state });
+      // An older leader lists jobs in all states.
+      return jobs.filter((job) => job.state === (state ?? job.state));
+    }
+    if (!(await this.#hasState())) return [];
+    const only = { partition: at.partition, state: finished, from };
+    const { jobs } = await this.failed({ group, topicIds: [at.topicId], skip: 0, limit, only });
+    return this.#withHistories(
+      id,
+      jobs.map(({ offset }) => ({ offset, state: 'done', deliveryCount: 0 })),
+    );
+  }
+
+  async link(links: CopyLinks): Promise<void> {
+    if (!(await this.#hasState())) return;
+    const { coordinators } = this.#deps;
+    await this.#withRetries(async () => {
+      const { brokerId } = await coordinators.locate(links.group);
+      return brokerId === this.#localId
+        ? this.#linkHere(links)
+        : sendLinks(this.#brokerCalls, brokerId, links);
+    });
+  }
+
+  routes(): Route[] {
+    return [linksRoute((links) => this.#linkHere(links))];
+  }
+
+  #linkHere(links: CopyLinks): Promise<null> {
+    return this.#deps.coordinators.callHere(links.group, 'linkCopies', links);
   }
 
   async reset(group: string, all: readonly ShareStart[]): Promise<void> {
@@ -113,23 +162,39 @@ export class ShareAdmin {
   async #jobs(question: ShareQuery): Promise<PeekedJob[]> {
     if (!(await this.#hasState())) return [];
     const { jobs } = await this.#withRetries(() => this.#ask(this.#inspect, question));
+    return this.#withHistories(idOf(question.group, question), jobs);
+  }
+
+  /** Adds what the share coordinator has stored about each job. */
+  async #withHistories(id: SharePartitionId, jobs: readonly PeekedJob[]): Promise<PeekedJob[]> {
     const found: PeekedJob[] = [];
     while (found.length < jobs.length) {
       const some = jobs.slice(found.length, found.length + HISTORIES_PER_CALL_MAX);
       const offsets = some.map(({ offset }) => offset);
-      const histories = await this.#call(question.group, 'histories', { ...question, offsets });
+      const histories = await this.#call(id.group, 'histories', { ...id, offsets });
       for (const [index, job] of some.entries()) {
-        const { state, deliveryCount, progress, result, error, isCancelled, mayHaveFailed } =
-          histories[index] ?? job;
+        const {
+          state,
+          deliveryCount,
+          progress,
+          result,
+          error,
+          isCancelled,
+          mayHaveFailed,
+          finishedAtMs,
+          copy,
+        } = histories[index] ?? job;
         found.push({
           ...job,
           // A job that was postponed in its first attempt can leave its progress report behind.
           progress: job.state === 'done' ? undefined : progress,
           error,
+          copy,
           ...(job.state === 'done' && {
             state,
             deliveryCount,
             result,
+            finishedAtMs,
             isCancelled: job.isCancelled ?? isCancelled,
             mayHaveFailed: job.isCancelled === true ? undefined : mayHaveFailed,
           }),
@@ -194,11 +259,13 @@ export class ShareAdmin {
 
 function viewOf(
   jobs: UnfinishedJobs,
-  { offset: asked, limit = 0 }: ShareQuery,
+  { offset: asked, limit = 0, from, state }: ShareQuery,
   highWatermark: number,
 ): LeaderView {
   const offsets =
-    asked === undefined ? jobs.firstOffsets(Math.max(0, limit), highWatermark) : [asked];
+    asked === undefined
+      ? jobs.firstOffsets(Math.max(0, limit), highWatermark, from, state)
+      : [asked];
   return {
     figures: {
       startOffset: jobs.startOffset,

@@ -27,7 +27,10 @@ export interface ShareDeps extends Pick<
   readonly partitions: PartitionIo;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly producerIds: { take(kind: { isLasting: true }): Promise<{ readonly id: number }> };
-  readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
+  readonly coordinators: Pick<
+    Coordinators<ShareCalls>,
+    'call' | 'callHere' | 'callShard' | 'locate' | 'topic'
+  >;
   readonly settingsOf: (group: string) => ShareSettings;
   /**
    * How long a share group member keeps its acquired records after its connection has broken

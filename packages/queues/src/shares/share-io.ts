@@ -4,8 +4,9 @@
  * that names the holder of records.
  */
 import type { CancelledJob, ClaimedJob } from '@relevo/client-core/work/leader-messages';
-import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import type { CopyLinks, ShareCalls } from '@relevo/coordination/shares/share-calls';
 import type { JobClaim, JobStatus } from '@relevo/coordination/shares/share-types';
+import type { ListedState } from '@relevo/domain/queue-headers';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
   AcknowledgeRequest,
@@ -19,6 +20,14 @@ import type { LogQuery, PartitionAddress, Refusal } from '@relevo/replicas/parti
 
 export interface ShareStart extends PartitionAddress {
   readonly startOffset: number;
+}
+
+/** Narrows a list of jobs. Below `JOB_NAMES_LEVEL`, give only the state of unfinished jobs. */
+export interface JobSelection {
+  /** Default: all unfinished jobs. */
+  readonly state?: ListedState | undefined;
+  /** The lowest offset to list. */
+  readonly from?: number | undefined;
 }
 
 export interface ClaimRequest extends ShareMember {
@@ -99,7 +108,15 @@ export interface ShareIo {
    * first, without locking them. To see the records, use an ordinary fetch; some offsets may have
    * no record.
    */
-  peek(group: string, at: PartitionAddress, limit: number): Promise<readonly PeekedJob[]>;
+  peek(
+    group: string,
+    at: PartitionAddress,
+    limit: number,
+    selection?: JobSelection,
+  ): Promise<readonly PeekedJob[]>;
+
+  /** Stores where the copies of failed jobs are. Call it only from `JOB_NAMES_LEVEL` on. */
+  link(links: CopyLinks): Promise<void>;
 
   /**
    * Sets the start offsets, and forgets all locks, attempts, delays and results of these partitions. The caller checks

@@ -3,6 +3,7 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { GroupService } from '@relevo/groups/group-service';
+import type { JobRetries } from '@relevo/http-server/inspection/job-retries';
 import type { Component } from '@relevo/node/component';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { Work } from '@relevo/queues/services/relayed-worker';
@@ -16,6 +17,7 @@ import { grpcCaller } from './grpc-caller.ts';
 export interface QueueDoorDeps {
   readonly groupService: GroupService;
   readonly queues: QueueAdmin;
+  readonly jobRetries: JobRetries;
   readonly workers: Workers;
   readonly work: Work;
 }
@@ -35,6 +37,7 @@ export const queuesOverGrpc = ({ workers, work, ...deps }: QueueDoorDeps): Compo
 const adminRoutes = ({
   groupService,
   queues,
+  jobRetries,
 }: Omit<QueueDoorDeps, 'workers' | 'work'>): Route[] => [
   route(methods.listQueues, async ({ states }, context) => {
     const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
@@ -67,7 +70,13 @@ const adminRoutes = ({
   }),
   route(methods.peekJobs, async (request, context) => ({
     jobs: (await queues.peek(grpcCaller(context), request)).map(statusMessage),
+    canSelect: queues.copies.areSupported,
   })),
+  route(methods.retryJob, (request, context) => jobRetries.retry(grpcCaller(context), request)),
+  route(methods.linkCopies, async (request, context) => {
+    await queues.linkCopies(grpcCaller(context), request);
+    return {};
+  }),
   route(methods.cancelJob, (request, context) => queues.cancel(grpcCaller(context), request)),
   route(methods.listFailedJobs, (request, context) => queues.failed(grpcCaller(context), request)),
   route(methods.getJob, async (request, context) =>
@@ -87,6 +96,7 @@ function statusMessage(job: JobStatus & { readonly offset: number }): QueueJobSt
     progress,
     result,
     error,
+    finishedAtMs: job.finishedAtMs,
     isCancelled: job.isCancelled === true,
     mayHaveFailed: job.mayHaveFailed === true,
   };

@@ -1,8 +1,11 @@
-import type { ApiRecord, Output } from '@relevo/http-api/api';
+import { LISTED_STATES } from '@relevo/domain/queue-headers';
+import type { ApiRecord, Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { onTopic } from '../../api/rights.ts';
+import { call } from '../../api/call.ts';
+import { onGroup, onTopic } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column, Columns } from '../../components/columns.tsx';
+import { Action, Dialog } from '../../components/dialog.tsx';
 import { Select } from '../../components/fields.tsx';
 import { State } from '../../components/layout.tsx';
 import { Inline } from '../../components/record-detail.tsx';
@@ -19,10 +22,17 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
   column.text(
     'State',
     (row) => row.state,
-    (row) => <State name={row.mayHaveFailed ? 'done, may have failed' : row.state} />,
+    (row) => (
+      <State
+        name={
+          row.mayHaveFailed ? 'done, may have failed' : row.isCancelled ? 'cancelled' : row.state
+        }
+      />
+    ),
   ),
   column.figure('Attempts', (row) => row.attempts || undefined),
   column.figure('Due', (row) => row.deliverAtMs, time),
+  column.figure('Finished', (row) => row.finishedAtMs, time),
   column.text('Worker', (row) => row.holder || undefined),
   column.prose('Last report', (row) => row.result || row.progress || row.error || undefined),
 ];
@@ -51,7 +61,7 @@ export function dataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column
   ];
 }
 
-/** Lists the unfinished jobs of one partition. By default it picks a partition that has some. */
+/** Lists the jobs of one partition by state. By default it picks a partition with unfinished ones. */
 export function Jobs({
   queue,
   partitions,
@@ -80,7 +90,7 @@ export function Jobs({
           name="state"
           value={param('state')}
           onChange={(state) => setParams({ state })}
-          options={[['', 'All unfinished'], 'waiting', 'held', 'delayed']}
+          options={[['', 'All unfinished'], ...LISTED_STATES]}
         />
       </div>
       <Needs right={onTopic('read', chosen.topic)}>
@@ -90,18 +100,35 @@ export function Jobs({
   );
 }
 
-function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
-  const state = useParams()('state');
+function Retry(job: Input<'retryJob'>): VNode {
+  const run = async (): Promise<string> => {
+    const { offset, isRepeat } = await call('retryJob', job);
+    return `${isRepeat ? 'It was already retried' : 'It runs again'} at offset ${offset}.`;
+  };
   return (
-    <Loaded query={useQuery('peekJobs', { ...at, limit: JOBS_MAX, preview: true, decode: true })}>
+    <Action label="Retry" rights={[onGroup('read', job.queue), onTopic('write', job.topic)]}>
+      <Dialog title="Retry a failed job" verb="Retry" run={run}>
+        <p>A retry writes a new record to the partition. Other readers of the topic see it too.</p>
+      </Dialog>
+    </Action>
+  );
+}
+
+function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
+  const param = useParams();
+  const state = LISTED_STATES.find((one) => one === param('state'));
+  return (
+    <Loaded
+      query={useQuery('peekJobs', { ...at, state, limit: JOBS_MAX, preview: true, decode: true })}
+    >
       {({ jobs }) => (
         <>
           <Table
             id="jobs"
             label="Jobs"
-            rows={jobs.filter((job) => state === '' || job.state === state)}
+            rows={jobs}
             empty={
-              <Empty title={`No ${state || 'unfinished'} jobs here`}>
+              <Empty title={`No ${state ?? 'unfinished'} jobs here`}>
                 To find any job by its key or data,{' '}
                 <a href={pathTo('topics', at.topic, 'search')}>search the topic</a>.
               </Empty>
@@ -113,11 +140,17 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
                 ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>,
               ),
               ...dataColumns((row: Job) => row.preview),
+              column.figure('Added', (row) => row.preview?.timestamp, time),
               ...jobColumns(column),
+              ...(state === 'failed'
+                ? [column.buttons(({ offset }) => <Retry {...at} offset={offset} />)]
+                : []),
             ]}
           />
           {jobs.length === JOBS_MAX && (
-            <small>Only the first {count(JOBS_MAX)} unfinished jobs were read.</small>
+            <small>
+              Only the first {count(JOBS_MAX)} {state ?? 'unfinished'} jobs were read.
+            </small>
           )}
         </>
       )}

@@ -1,4 +1,5 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { originOf } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { ApiRecord, Output } from '@relevo/http-api/api';
@@ -18,7 +19,7 @@ const PREVIEW_LENGTH = 256;
 type Preview = Output<'peekJobs'>['jobs'][number]['preview'];
 
 export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES> {
-  const { jobTakes, queues, groupService, deadLetterCounts, pages } = deps;
+  const { jobTakes, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
   const acknowledge = (
     { queue, token }: Readonly<Record<'queue' | 'token', string>>,
     { caller }: Call,
@@ -37,6 +38,7 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
           token: JOB_TOKEN.write(lock),
           attempt,
           lockMs,
+          origin: originOf({ ...record, topic: input.topic }),
           ...shown(record, input),
         })),
         ...warned(jobTakes.warnings(input.queue)),
@@ -56,6 +58,7 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       const { warning, ...cancellation } = await queues.cancel(caller, { ...job, group });
       return { ...cancellation, ...warned(warning === undefined ? [] : [warning]) };
     },
+    retryJob: ({ queue: group, ...job }, { caller }) => jobRetries.retry(caller, { ...job, group }),
     listQueues: async (_, { caller }) => {
       const { groups, missingBrokers } = await groupService.list(caller);
       const listed = groups.filter(({ type }) => type === 'share');
@@ -115,6 +118,7 @@ export const jobOf = (
   ...job,
   attempts: job.deliveryCount,
   holder: job.member,
+  copyOffset: job.copy?.isCommitted ? job.copy.offset : undefined,
   progress: job.progress && utf8Decode(job.progress),
   result: job.result && utf8Decode(job.result),
 });

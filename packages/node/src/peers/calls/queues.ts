@@ -110,6 +110,9 @@ export interface PeekedJob extends JobStatus {
 export interface ShareQuery extends SharePartitionId {
   readonly offset?: number;
   readonly limit?: number;
+  /** With `limit`: the lowest offset to list, and the only state. Leaders ignore both below `JOB_NAMES_LEVEL`. */
+  readonly from?: number | undefined;
+  readonly state?: string | undefined;
   /** Whether to cancel the job at `offset` first. Set it only from `JOBS_LEVEL` on. */
   readonly cancels?: boolean;
 }
@@ -247,6 +250,8 @@ export const INSPECT_SHARE: Call<ShareQuery, LeaderView> = {
     ...SHARE_PARTITION,
     offset: optional(number),
     limit: optional(number),
+    from: optional(number),
+    state: optional(string),
     cancels: optional(boolean),
   }),
   response: object({

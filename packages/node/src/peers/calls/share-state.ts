@@ -2,6 +2,7 @@
 import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
+import { FINISHED_STATES } from '@relevo/domain/queue-headers';
 import { ADDRESS } from './common.ts';
 import {
   array,
@@ -29,6 +30,8 @@ export const JOB_STATUS: Fields<JobStatus> = {
   progress: optional(bytes),
   result: optional(bytes),
   error: optional(string),
+  finishedAtMs: optional(number),
+  copy: optional(object({ offset: number, isCommitted: boolean })),
 };
 
 const opener = { ...SHARE_PARTITION, leaderEpoch: number, writerId: string };
@@ -90,7 +93,13 @@ export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, 
   ],
   admitCancellation: [object({ group: string }), nothing],
   failed: [
-    object({ group: string, topicIds: array(string), skip: number, limit: number }),
+    object({
+      group: string,
+      topicIds: array(string),
+      skip: number,
+      limit: number,
+      only: optional(object({ partition: number, state: oneOf(...FINISHED_STATES), from: number })),
+    }),
     object({
       jobs: array(object({ ...ADDRESS, offset: number, attempts: number, error: string })),
       total: number,
@@ -99,6 +108,7 @@ export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, 
   describe: [object({ group: string }), starts],
   reset: [object({ group: string, starts }), nothing],
   delete: [object({ group: string, topicIds: optional(array(string)) }), starts],
+  linkCopies: 'local',
   withDeadLetters: 'local',
   stores: 'local',
   permitWait: 'local',

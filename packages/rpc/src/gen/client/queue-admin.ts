@@ -651,6 +651,9 @@ export interface PeekJobsRequest {
   readonly partition: number;
   /** 1 to 1,000. */
   readonly limit: number;
+  /** waiting, delayed, held, accepted, failed or cancelled. Empty: all unfinished jobs. */
+  readonly state: string;
+  readonly fromOffset: number;
 }
 
 /** Creates a PeekJobsRequest. Missing fields get proto3's default. */
@@ -659,6 +662,8 @@ export const peekJobsRequest = (init: Partial<PeekJobsRequest> = {}): PeekJobsRe
   topic: init.topic ?? '',
   partition: init.partition ?? 0,
   limit: init.limit ?? 0,
+  state: init.state ?? '',
+  fromOffset: init.fromOffset ?? 0,
 });
 
 export const PeekJobsRequestCodec: MessageCodec<PeekJobsRequest> = messageCodec(
@@ -673,6 +678,8 @@ function sizePeekJobsRequest(message: PeekJobsRequest, encoder: Encoder): number
   if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
   if (message.partition !== 0) size += 1 + int32Size(message.partition);
   if (message.limit !== 0) size += 1 + uint32Size(message.limit);
+  if (message.state !== '') size += 1 + encoder.stringSize(message.state);
+  if (message.fromOffset !== 0) size += 1 + int64Size(message.fromOffset);
   return size;
 }
 
@@ -693,6 +700,14 @@ function writePeekJobsRequest(message: PeekJobsRequest, encoder: Encoder): void 
     encoder.byte(32);
     encoder.uint32(message.limit);
   }
+  if (message.state !== '') {
+    encoder.byte(42);
+    encoder.string(message.state);
+  }
+  if (message.fromOffset !== 0) {
+    encoder.byte(48);
+    encoder.int64(message.fromOffset);
+  }
 }
 
 function readPeekJobsRequest(decoder: Decoder, end: number): PeekJobsRequest {
@@ -700,6 +715,8 @@ function readPeekJobsRequest(decoder: Decoder, end: number): PeekJobsRequest {
   let topic: string = '';
   let partition: number = 0;
   let limit: number = 0;
+  let state: string = '';
+  let fromOffset: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -715,21 +732,30 @@ function readPeekJobsRequest(decoder: Decoder, end: number): PeekJobsRequest {
       case 32:
         limit = decoder.uint32();
         break;
+      case 42:
+        state = decoder.string();
+        break;
+      case 48:
+        fromOffset = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topic, partition, limit };
+  return { group, topic, partition, limit, state, fromOffset };
 }
 
 export interface PeekJobsResponse {
   readonly jobs: readonly QueueJobStatus[];
+  /** False below metadata.version 22, where brokers may ignore `state` and `from_offset`. */
+  readonly canSelect: boolean;
 }
 
 /** Creates a PeekJobsResponse. Missing fields get proto3's default. */
 export const peekJobsResponse = (init: Partial<PeekJobsResponse> = {}): PeekJobsResponse => ({
   jobs: init.jobs ?? [],
+  canSelect: init.canSelect ?? false,
 });
 
 export const PeekJobsResponseCodec: MessageCodec<PeekJobsResponse> = messageCodec(
@@ -742,6 +768,7 @@ function sizePeekJobsResponse(message: PeekJobsResponse, encoder: Encoder): numb
   let size = 0;
   for (const item of message.jobs)
     size += 1 + encoder.close(encoder.open(), sizeQueueJobStatus(item, encoder));
+  if (message.canSelect) size += 1 + 1;
   return size;
 }
 
@@ -751,22 +778,30 @@ function writePeekJobsResponse(message: PeekJobsResponse, encoder: Encoder): voi
     encoder.nested();
     writeQueueJobStatus(item, encoder);
   }
+  if (message.canSelect) {
+    encoder.byte(16);
+    encoder.bool(message.canSelect);
+  }
 }
 
 function readPeekJobsResponse(decoder: Decoder, end: number): PeekJobsResponse {
   const jobs: QueueJobStatus[] = [];
+  let canSelect: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         jobs.push(readQueueJobStatus(decoder, decoder.end()));
         break;
+      case 16:
+        canSelect = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { jobs };
+  return { jobs, canSelect };
 }
 
 export interface GetJobRequest {
@@ -866,6 +901,8 @@ export interface QueueJobStatus {
   readonly isCancelled: boolean;
   /** For `done`: the queue has forgotten failures, and this job may be one of them. */
   readonly mayHaveFailed: boolean;
+  /** For a finished job whose outcome is stored; ms since 1970. */
+  readonly finishedAtMs: number | undefined;
 }
 
 /** Creates a QueueJobStatus. Missing fields get proto3's default. */
@@ -880,6 +917,7 @@ export const queueJobStatus = (init: Partial<QueueJobStatus> = {}): QueueJobStat
   error: init.error,
   isCancelled: init.isCancelled ?? false,
   mayHaveFailed: init.mayHaveFailed ?? false,
+  finishedAtMs: init.finishedAtMs,
 });
 
 export const QueueJobStatusCodec: MessageCodec<QueueJobStatus> = messageCodec(
@@ -900,6 +938,7 @@ function sizeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): number {
   if (message.error !== undefined) size += 1 + encoder.stringSize(message.error);
   if (message.isCancelled) size += 1 + 1;
   if (message.mayHaveFailed) size += 1 + 1;
+  if (message.finishedAtMs !== undefined) size += 1 + int64Size(message.finishedAtMs);
   return size;
 }
 
@@ -944,6 +983,10 @@ function writeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): void {
     encoder.byte(80);
     encoder.bool(message.mayHaveFailed);
   }
+  if (message.finishedAtMs !== undefined) {
+    encoder.byte(120);
+    encoder.int64(message.finishedAtMs);
+  }
 }
 
 function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
@@ -957,6 +1000,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
   let error: string | undefined = undefined;
   let isCancelled: boolean = false;
   let mayHaveFailed: boolean = false;
+  let finishedAtMs: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -990,6 +1034,9 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
       case 80:
         mayHaveFailed = decoder.bool();
         break;
+      case 120:
+        finishedAtMs = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1006,6 +1053,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
     error,
     isCancelled,
     mayHaveFailed,
+    finishedAtMs,
   };
 }
 
@@ -1082,6 +1130,252 @@ function readCancelJobResponse(decoder: Decoder, end: number): CancelJobResponse
   }
   decoder.close(end);
   return { outcome, hasStartedQueue, warning };
+}
+
+export interface RetryJobResponse {
+  /** Where the copy is. It has the job's topic and partition. */
+  readonly partition: number;
+  readonly offset: number;
+  /** An earlier retry or redrive has made the copy. */
+  readonly isRepeat: boolean;
+}
+
+/** Creates a RetryJobResponse. Missing fields get proto3's default. */
+export const retryJobResponse = (init: Partial<RetryJobResponse> = {}): RetryJobResponse => ({
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+  isRepeat: init.isRepeat ?? false,
+});
+
+export const RetryJobResponseCodec: MessageCodec<RetryJobResponse> = messageCodec(
+  sizeRetryJobResponse,
+  writeRetryJobResponse,
+  readRetryJobResponse,
+);
+
+function sizeRetryJobResponse(message: RetryJobResponse, _encoder: Encoder): number {
+  let size = 0;
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.isRepeat) size += 1 + 1;
+  return size;
+}
+
+function writeRetryJobResponse(message: RetryJobResponse, encoder: Encoder): void {
+  if (message.partition !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.offset);
+  }
+  if (message.isRepeat) {
+    encoder.byte(24);
+    encoder.bool(message.isRepeat);
+  }
+}
+
+function readRetryJobResponse(decoder: Decoder, end: number): RetryJobResponse {
+  let partition: number = 0;
+  let offset: number = 0;
+  let isRepeat: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        partition = decoder.int32();
+        break;
+      case 16:
+        offset = decoder.int64();
+        break;
+      case 24:
+        isRepeat = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { partition, offset, isRepeat };
+}
+
+export interface LinkCopiesRequest {
+  readonly group: string;
+  /** At most 1,000. */
+  readonly links: readonly JobCopyLink[];
+  /**
+   * False: the transaction with the copies is still open, and the links count only if it commits.
+   */
+  readonly isCommitted: boolean;
+}
+
+/** Creates a LinkCopiesRequest. Missing fields get proto3's default. */
+export const linkCopiesRequest = (init: Partial<LinkCopiesRequest> = {}): LinkCopiesRequest => ({
+  group: init.group ?? '',
+  links: init.links ?? [],
+  isCommitted: init.isCommitted ?? false,
+});
+
+export const LinkCopiesRequestCodec: MessageCodec<LinkCopiesRequest> = messageCodec(
+  sizeLinkCopiesRequest,
+  writeLinkCopiesRequest,
+  readLinkCopiesRequest,
+);
+
+function sizeLinkCopiesRequest(message: LinkCopiesRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.group !== '') size += 1 + encoder.stringSize(message.group);
+  for (const item of message.links)
+    size += 1 + encoder.close(encoder.open(), sizeJobCopyLink(item, encoder));
+  if (message.isCommitted) size += 1 + 1;
+  return size;
+}
+
+function writeLinkCopiesRequest(message: LinkCopiesRequest, encoder: Encoder): void {
+  if (message.group !== '') {
+    encoder.byte(10);
+    encoder.string(message.group);
+  }
+  for (const item of message.links) {
+    encoder.byte(18);
+    encoder.nested();
+    writeJobCopyLink(item, encoder);
+  }
+  if (message.isCommitted) {
+    encoder.byte(24);
+    encoder.bool(message.isCommitted);
+  }
+}
+
+function readLinkCopiesRequest(decoder: Decoder, end: number): LinkCopiesRequest {
+  let group: string = '';
+  const links: JobCopyLink[] = [];
+  let isCommitted: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        group = decoder.string();
+        break;
+      case 18:
+        links.push(readJobCopyLink(decoder, decoder.end()));
+        break;
+      case 24:
+        isCommitted = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { group, links, isCommitted };
+}
+
+export interface JobCopyLink {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly copyOffset: number;
+}
+
+/** Creates a JobCopyLink. Missing fields get proto3's default. */
+export const jobCopyLink = (init: Partial<JobCopyLink> = {}): JobCopyLink => ({
+  topic: init.topic ?? '',
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+  copyOffset: init.copyOffset ?? 0,
+});
+
+export const JobCopyLinkCodec: MessageCodec<JobCopyLink> = messageCodec(
+  sizeJobCopyLink,
+  writeJobCopyLink,
+  readJobCopyLink,
+);
+
+function sizeJobCopyLink(message: JobCopyLink, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.copyOffset !== 0) size += 1 + int64Size(message.copyOffset);
+  return size;
+}
+
+function writeJobCopyLink(message: JobCopyLink, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.offset);
+  }
+  if (message.copyOffset !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.copyOffset);
+  }
+}
+
+function readJobCopyLink(decoder: Decoder, end: number): JobCopyLink {
+  let topic: string = '';
+  let partition: number = 0;
+  let offset: number = 0;
+  let copyOffset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        offset = decoder.int64();
+        break;
+      case 32:
+        copyOffset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, partition, offset, copyOffset };
+}
+
+export interface LinkCopiesResponse {}
+
+/** Creates a LinkCopiesResponse. Missing fields get proto3's default. */
+export const linkCopiesResponse = (): LinkCopiesResponse => ({});
+
+export const LinkCopiesResponseCodec: MessageCodec<LinkCopiesResponse> = messageCodec(
+  sizeLinkCopiesResponse,
+  writeLinkCopiesResponse,
+  readLinkCopiesResponse,
+);
+
+function sizeLinkCopiesResponse(_message: LinkCopiesResponse, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeLinkCopiesResponse(_message: LinkCopiesResponse, _encoder: Encoder): void {}
+
+function readLinkCopiesResponse(decoder: Decoder, end: number): LinkCopiesResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
 }
 
 export interface ListFailedJobsRequest {
@@ -1315,9 +1609,13 @@ export interface QueueAdminService {
   readonly resetQueue: Method<ResetOffsetsRequest, ResetOffsetsResponse, 'unary'>;
   /** Only while the queue has no workers. The topics stay. */
   readonly deleteQueue: Method<DeleteGroupRequest, DeleteGroupResponse, 'unary'>;
-  /** The first unfinished offsets of a partition. Nothing is locked. */
+  /**
+   * The first unfinished offsets of a partition, or the first in one state. Nothing is locked.
+   */
   readonly peekJobs: Method<PeekJobsRequest, PeekJobsResponse, 'unary'>;
-  /** State, progress and result of one job. */
+  /**
+   * State, progress and result of one job. After a retry or a redrive, those of its newest copy.
+   */
   readonly getJob: Method<GetJobRequest, QueueJobStatus, 'unary'>;
   /**
    * A waiting or delayed job never runs; the worker of a running one is told to stop. Needs metadata.version 20.
@@ -1327,6 +1625,15 @@ export interface QueueAdminService {
    * The jobs that were rejected or ran out of attempts, newest first. Needs metadata.version 20.
    */
   readonly listFailedJobs: Method<ListFailedJobsRequest, ListFailedJobsResponse, 'unary'>;
+  /**
+   * Writes a failed job to its partition again. A job gets only one copy, so repeat the call after an error. Needs
+   * metadata.version 22.
+   */
+  readonly retryJob: Method<GetJobRequest, RetryJobResponse, 'unary'>;
+  /**
+   * For clients that redrive dead letters: lets failed jobs lead to their copies. Call it before and after the commit.
+   */
+  readonly linkCopies: Method<LinkCopiesRequest, LinkCopiesResponse, 'unary'>;
 }
 export const QueueAdminService: QueueAdminService = {
   listQueues: {
@@ -1391,5 +1698,19 @@ export const QueueAdminService: QueueAdminService = {
     audience: 'client',
     request: fromClients(ListFailedJobsRequestCodec),
     response: ListFailedJobsResponseCodec,
+  },
+  retryJob: {
+    path: '/relevo.client.v1.QueueAdmin/RetryJob',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(GetJobRequestCodec),
+    response: RetryJobResponseCodec,
+  },
+  linkCopies: {
+    path: '/relevo.client.v1.QueueAdmin/LinkCopies',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(LinkCopiesRequestCodec),
+    response: LinkCopiesResponseCodec,
   },
 };

@@ -1,0 +1,19 @@
+/** The call by which any broker tells a queue's share coordinator where the copies of failed jobs are. */
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import type { CopyLinks } from '@relevo/coordination/shares/share-calls';
+import { CopyLinksService } from '@relevo/rpc/gen/cluster/copy-links';
+import type { Connections } from './connections.ts';
+
+const DEADLINE_MS = 5_000;
+
+export const sendLinks = (
+  connections: Connections,
+  coordinator: BrokerId,
+  links: CopyLinks,
+): Promise<unknown> =>
+  connections.call(coordinator, CopyLinksService.storeLinks, links, DEADLINE_MS);
+
+export const linksRoute = (store: (links: CopyLinks) => Promise<unknown>): Route =>
+  route(CopyLinksService.storeLinks, (links) => store(links).then(() => ({})));
