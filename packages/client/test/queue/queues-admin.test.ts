@@ -59,8 +59,11 @@ test(
     await scene.world.sleep(1000);
     const again = scene.started
       .slice(20)
-      .map(({ job }) => `${job.value} ${job.key} ${job.partition} ${job.headers.length}`);
-    expect(again.toSorted()).toEqual(upTo(10).map((n) => `${n} k${n % 4} ${n % 2} 0`));
+      .map(
+        ({ job }) =>
+          `${job.value} ${job.key} ${job.partition} ${job.headers.map(([name]) => name).join()}`,
+      );
+    expect(again.toSorted()).toEqual(upTo(10).map((n) => `${n} k${n % 4} ${n % 2} relevo-origin`));
   }),
 );
 
