@@ -11,6 +11,7 @@ import type { FailoverOptions } from './scenarios/failover.ts';
 import { flippedBitsRun } from './scenarios/flipped-bits.ts';
 import { forgingOutsiderRun } from './scenarios/forging-outsider.ts';
 import { groupsRun } from './scenarios/groups.ts';
+import { jobRetriesRun } from './scenarios/job-retries.ts';
 import { journalRun } from './scenarios/journal.ts';
 import { largeLogsRun } from './scenarios/large-logs.ts';
 import { largeTopicsRun } from './scenarios/large-topics.ts';
@@ -62,6 +63,7 @@ export type ScenarioName =
   | 'forging-outsider'
   | 'groups'
   | 'hostile'
+  | 'job-retries'
   | 'journal'
   | 'kafka'
   | 'kafka-groups'
@@ -108,6 +110,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'forging-outsider': forgingOutsiderRun,
   groups: groupsRun({ speaksKafka: false }),
   hostile: (seed, options) => swarmRun(seed, { ...options, profile: 'hostile' }),
+  'job-retries': jobRetriesRun,
   journal: journalRun,
   kafka: (seed, options) => failoverRun(seed, { ...options, speaksKafka: true }),
   'kafka-proxy': (seed, options) =>

@@ -43,6 +43,7 @@ const NEW_SEEDS = [
   newSeeds('open-files', 40, '--scenario open-files --minutes 0.5'),
   newSeeds('record-ids', 40, '--scenario record-ids --minutes 0.5'),
   newSeeds('turns', 30, '--scenario turns --minutes 0.3'),
+  newSeeds('job-retries', 40, '--scenario job-retries --minutes 0.5'),
   newSeeds('progress', 40, '--scenario progress --minutes 0.5'),
   freshTests('fresh-properties', [125, 1.9], ['unit,integration,simulations', ...SEEDED_IN_GATE], {
     needs: ['node-24'],
