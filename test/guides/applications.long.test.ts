@@ -79,6 +79,12 @@ followGuide('docs/programming/queues.md', async (reader) => {
   await reader.upTo('consume emails-failed');
   const variables = { relevo, producer: relevo.producer(), ...ownGlobals() };
   expect(await reader.excerpt('waitForJob', variables, 'state')).toBe('done');
+  const listed: unknown[][] = [];
+  const console = { log: (...values: unknown[]) => listed.push(values) };
+  await reader.excerpt('queues.retry', { ...variables, console });
+  expect(listed).toEqual([
+    ['{"to":"ben"}', expect.any(Number), expect.any(Number), 'not an address'],
+  ]);
 
   const deadLetters = () => valuesOf(relevo, 'emails-failed');
   await reader.upTo('queue redrive');

@@ -16,7 +16,7 @@ const QUEUES = [
   ['without one', {}],
 ] as const;
 
-const send = ({ client }: QueueWorld, value: string | Buffer = 'mail'): Promise<JobReceipt> =>
+const send = ({ client }: QueueWorld, value: string | Uint8Array = 'mail'): Promise<JobReceipt> =>
   client.producer().send({ topic: 'jobs', partition: 1, key: 'k', value, headers: { a: 'b' } });
 
 /** Starts a worker that rejects its first `failures` jobs. */
