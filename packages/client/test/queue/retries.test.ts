@@ -92,18 +92,19 @@ test(
   }),
 );
 
-test(
-  'a dead letter can be retried when the queue has forgotten the failure',
-  scenario(async (scene) => {
-    const { queues, world } = scene;
-    const receipt = await send(scene);
-    await failFirst(scene, 1, { deadLetterTopic: 'failed', resultRetentionMs: 1_000 });
-    await scene.untilStarted(1);
-    await world.sleep(2_000);
-    expect(await queues.job('crew', receipt)).toMatchObject({ state: 'done' });
-    await queues.retry('crew', receipt);
-    expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted' });
-  }),
+test.each(QUEUES)(
+  'a job can be retried when the queue has forgotten its failure: %s',
+  (_, options) =>
+    scenario(async (scene) => {
+      const { queues, world } = scene;
+      const receipt = await send(scene);
+      await failFirst(scene, 1, { ...options, resultRetentionMs: 1_000 });
+      await scene.untilStarted(1);
+      await world.sleep(2_000);
+      expect(await queues.job('crew', receipt)).toMatchObject({ state: 'done' });
+      await queues.retry('crew', receipt);
+      expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted' });
+    })(),
 );
 
 test(

@@ -89,9 +89,15 @@ export class JobRetries {
       const [unfinished] = await shares.peek(group, at, 1, { from: offset });
       if (unfinished?.offset === offset) throw busy(job, 'its dead letter is not written yet');
     }
-    const letter = await this.#findLetter(caller, job, status.finishedAtMs);
+    const name = await this.#deadLetterTopicOf(group);
+    const letter =
+      name === undefined
+        ? undefined
+        : await this.#findLetter(caller, job, name, status.finishedAtMs);
     if (letter === undefined && earlier === undefined) {
-      if (status.state !== 'failed') throw notFailed(job, status);
+      // If a queue without dead letters has forgotten the outcome, only the caller can know it.
+      const isBelieved = name === undefined && status.mayHaveFailed === true;
+      if (status.state !== 'failed' && !isBelieved) throw notFailed(job, status);
       return this.#sendCopy(job, at);
     }
     const isSent = letter !== undefined && (await this.#redrive(caller, job, letter));
@@ -115,12 +121,21 @@ export class JobRetries {
     }
   }
 
-  /** Searches the queue's dead-letter topic. Returns undefined only if the job's letter is surely not there. */
-  async #findLetter(caller: Caller, job: Retry, failedMs = 0): Promise<Place | undefined> {
-    const { image, freshness, pages, scanner, clock } = this.#deps;
+  async #deadLetterTopicOf(group: string): Promise<string | undefined> {
+    const { image, freshness } = this.#deps;
     await freshness.untilCurrent();
-    const name = deadLetterTopicIn(image().groupSettings.get(job.group) ?? new Map());
-    if (!image().topicsByName.has(name)) return undefined;
+    const name = deadLetterTopicIn(image().groupSettings.get(group) ?? new Map());
+    return image().topicsByName.has(name) ? name : undefined;
+  }
+
+  /** Searches the dead-letter topic `name`. Returns undefined only if the job's letter is surely not there. */
+  async #findLetter(
+    caller: Caller,
+    job: Retry,
+    name: string,
+    failedMs = 0,
+  ): Promise<Place | undefined> {
+    const { pages, scanner, clock } = this.#deps;
     const topic = await pages.open(caller, name);
     const written = await pages.ranges(topic, 'latest', undefined, 'committed');
     const since = { timestampMs: Math.max(0, failedMs - LETTER_LEAD_MS) };
@@ -200,7 +215,7 @@ function notFailed(job: Retry, { state, isCancelled }: PeekedJob): ApiError {
     state === 'unknown'
       ? "check the queue's name and the receipt"
       : state === 'done' && !isCancelled
-        ? 'it has succeeded, or the queue no longer remembers its failure (share.result.retention.ms)'
+        ? 'the queue knows of no failure, and has no dead letter for it'
         : 'only a failed job can be retried';
   const message = `${nameOf(job)} is ${isCancelled ? 'cancelled' : state} in queue "${job.group}": ${advice}`;
   return new ApiError('INVALID_RECORD_STATE', message);
