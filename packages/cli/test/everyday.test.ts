@@ -150,6 +150,25 @@ describe('queue', () => {
     expect(await ok(retry.with(1, 'job'))).toBe('job 1 of errands-0: waiting\n');
   });
 
+  test('times that are probably mistaken work, with a warning', async () => {
+    for (const [option, advice] of [
+      ['--deliver-at=@60000', 'looks like a delay'],
+      [
+        `--header=relevo-deliver-at=${Math.floor(Date.now() / 3_600_000) * 3600 + 1}`,
+        'looks like seconds',
+      ],
+    ]) {
+      const { exitCode, stderr } = await relevo(['produce', 'chores', option], 'x\ny\n');
+      expect([exitCode, stderr.split(advice).length]).toEqual([0, 2]);
+    }
+    const client = await Relevo.connect({ bootstrap: cluster.bootstrap, logger: console });
+    const daily = { name: 'daily', cron: '0 9 * * *', timeZone: 'BST' };
+    await client.producer().schedule({ topic: 'chores' }, daily);
+    await client.close();
+    expect(await ok(['schedule', 'list'])).toMatch(/warning: chores\/daily: .*Bangladesh/);
+    await ok(['schedule', 'remove', 'chores', 'daily']);
+  });
+
   test('a delay of a year is refused', async () => {
     const { exitCode, stderr } = await relevo(['produce', 'chores', '--deliver-at', '365d'], 'x');
     expect(exitCode).toBe(2);

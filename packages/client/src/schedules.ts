@@ -1,5 +1,6 @@
 /** Schedules, by which the cluster writes a record at planned times: `producer.schedule` and `admin.schedules`. */
 import { utf8Encode } from '@relevo/base/bytes';
+import { timingWarning, withWarning } from '@relevo/domain/mistaken-timing';
 import { CATCH_UPS, TICK_HEADERS } from '@relevo/domain/schedules';
 import type { CatchUp, Schedule, Timing } from '@relevo/domain/schedules';
 import type { FieldInput } from '@relevo/record/batch-builder';
@@ -67,9 +68,13 @@ export async function declareSchedule<Key, Value>(
     value: bytesOf(record.value),
     headers: record.headers.map(([key, value]) => ({ key, value: bytesOf(value) })),
   };
-  return new AdminCalls(deps)
+  const declared = await new AdminCalls(deps)
     .call(SchedulesService.declareSchedule, request, what, call)
     .catch((error: unknown) => explainOldBroker(error, 'run schedules'));
+  const warning = timingWarning(options);
+  if (warning !== undefined)
+    deps.ports.logger.warn(warning, { topic: record.topic, schedule: name });
+  return declared;
 }
 
 export class SchedulesAdmin {
@@ -88,7 +93,7 @@ export class SchedulesAdmin {
     const topic = options.topic === undefined ? '' : text('topic', options.topic);
     const method = SchedulesService.listSchedules;
     const { schedules } = await this.#calls.read(method, { topic }, 'listing schedules', options);
-    return schedules as readonly Schedule[];
+    return (schedules as readonly Schedule[]).map(withWarning);
   }
 
   /** Resolves to false if the schedule was gone already. A tick that is being written may still arrive. */

@@ -1,4 +1,4 @@
-/** Recognizes a Unix time that was typed where an offset belongs. As an offset it would mean the end of the log. */
+/** Recognizes numbers that were given in the wrong place or unit: a time as an offset, and a delay or seconds as a time. */
 
 const PAST_MS = 5 * 366 * 86_400_000;
 /** Allows for a clock that is ahead, and for a local time that was taken for UTC. */
@@ -12,4 +12,21 @@ const AHEAD_MS = 86_400_000;
 export function mistakenTimeMs(offset: number, logEnd: number, nowMs: number): number | undefined {
   if (offset <= logEnd) return undefined;
   return [offset, offset * 1000].find((ms) => ms >= nowMs - PAST_MS && ms <= nowMs + AHEAD_MS);
+}
+
+/** As ms since 1970, this is in 1973. No job is meant to be due before. */
+const EARLY_MS = 1e11;
+
+/**
+ * Returns a warning if a job's delivery time is probably a delay, or a time in seconds. `what` names the option or header.
+ * 0 means "at once", and gets no warning.
+ */
+export function deliverAtWarning(what: string, ms: number, nowMs: number): string | undefined {
+  if (!(ms > 0 && ms < EARLY_MS)) return undefined;
+  // A delay of three weeks has the size of today's time in seconds, but is a round number.
+  const isSeconds = Math.abs(ms * 1000 - nowMs) < 366 * AHEAD_MS && ms % 3_600_000 !== 0;
+  const advice = isSeconds
+    ? `seconds, so the job is due at once: use milliseconds since 1970, here ${ms * 1000}`
+    : `a delay, so the job is due at once: use milliseconds since 1970, such as the time now + ${ms}`;
+  return `${what} is ${ms}, which looks like ${advice}`;
 }

@@ -37,6 +37,8 @@ export interface Schedule extends Timing {
   readonly nextMs: number;
   /** Why the schedule cannot write now. */
   readonly problem?: string | undefined;
+  /** Why the timing is probably not what was meant, as with the time zone `BST`. */
+  readonly warning?: string | undefined;
 }
 
 export const timingText = ({ everyMs, cron, timeZone }: Timing): string =>

@@ -67,6 +67,7 @@ describe('warnings', () => {
     [{ timestamp: 1798478743 }, /^records.0 and 1 more: .*seconds.*retention.*write 1798478743000/],
     [{ timestamp: '2020-01-01T00:00:00Z' }, /older than.*retention.ms/],
     [{ headers: { 'relevo-deliver-at': '1798478743' } }, /due at once/],
+    [{ headers: { 'relevo-deliver-at': '60000' } }, /looks like a delay/],
     [{ topic: 'other' }, /"topic" is ignored/],
     [{ key: 'undefined' }, /the key.*not serialized/],
     [{ value: "{'n': 1}" }, /not valid JSON/],

@@ -2,6 +2,8 @@
 import { createReadStream } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
+import { deliverAtWarning } from '@relevo/domain/mistaken-time';
+import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { looksLikeSeconds } from '@relevo/http-api/time';
 import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
@@ -338,6 +340,7 @@ function inputWarner(
 ): (record: InputRecord | undefined) => void {
   let hasSeenCr = false;
   let hasSeenSeconds = false;
+  let early: string | undefined;
   return (record) => {
     if (input.lines === 1 && input.keepsCr) {
       out.note(
@@ -352,6 +355,10 @@ function inputWarner(
           'the input as UTF-8 with one kind of line end; --input binary keeps all bytes without this warning',
       );
     }
+    if (early === undefined && record !== undefined) {
+      early = deliverAtWarning('the delivery time', deliverAtOf(record), Date.now());
+      if (early !== undefined) out.note(`warning: line ${input.lines}: ${early}`);
+    }
     const timestamp = Number(record?.timestamp ?? 0);
     if (hasSeenSeconds || !looksLikeSeconds(timestamp)) return;
     hasSeenSeconds = true;
@@ -361,6 +368,14 @@ function inputWarner(
         `${isoTime(timestamp * 1000)}, write ${timestamp * 1000}`,
     );
   };
+}
+
+/** Returns the delivery time that --deliver-at or a header gives to a record, or 0. */
+function deliverAtOf({ deliverAt, headers }: InputRecord): number {
+  if (deliverAt !== undefined || !Array.isArray(headers)) return Number(deliverAt ?? 0);
+  const list: readonly (readonly [string, string | Uint8Array | null])[] = headers;
+  const value = list.findLast(([name]) => name === DELIVER_AT_HEADER)?.[1];
+  return value ? Number(Buffer.from(value).toString()) : 0;
 }
 
 function separatorOf(text: string | undefined): Uint8Array | undefined {

@@ -40,6 +40,9 @@ async function list({ connect, out }: CommandContext, topic: string | undefined)
       ...schedules.flatMap((one) =>
         one.problem ? `${one.topic}/${one.name} cannot write: ${one.problem}` : [],
       ),
+      ...schedules.flatMap((one) =>
+        one.warning ? `warning: ${one.topic}/${one.name}: ${one.warning}` : [],
+      ),
     ].join('\n');
   });
 }

@@ -68,7 +68,12 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     this.#settings = settings;
     this.#deps = deps;
     this.#input = deserializersOf(options);
-    this.#outputs = new RecordPreparer(clock, options.output ?? {}, deps.tracing);
+    this.#outputs = new RecordPreparer(
+      clock,
+      options.output ?? {},
+      deps.tracing,
+      deps.ports.logger,
+    );
     this.#letters = new RecordPreparer(clock, {});
   }
 

@@ -1,6 +1,7 @@
 /** A record of the user, checked and serialized, ready to be added to a batch. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
 import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -26,6 +27,7 @@ import type { Fields, Topic, TopicPart } from '../schemas/topic.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
+import { warnOfEarlyDelivery } from './early-delivery.ts';
 import { namedPartition } from './partitioner.ts';
 import type { PartitionChoice } from './partitioner.ts';
 import type { SendHandle } from './producer-batch.ts';
@@ -115,15 +117,19 @@ export class RecordPreparer<Key, Value> {
   readonly #value: Serializer<Value, unknown>;
   readonly #partitioner: Partitioner<Key, Value> | undefined;
   readonly #tracing: RecordTracing | undefined;
+  /** Gets the warnings about records. Without it, as for copies of stored records, there are none. */
+  readonly #logger: Logger | undefined;
 
   constructor(
     clock: Pick<CoarseClock, 'nowMs'>,
     options: ProducerOptions<Key, Value>,
     tracing?: RecordTracing,
+    logger?: Logger,
   ) {
     const { key, value } = serializersOf(options, 'serialize');
     this.#clock = clock;
     this.#tracing = tracing;
+    this.#logger = logger;
     this.#partitioner = options.partitioner;
     // The casts are safe: without a serializer, `Key` and `Value` default to strings and bytes.
     const plain = bytesSerializer as Serializer<unknown, unknown>;
@@ -177,11 +183,13 @@ export class RecordPreparer<Key, Value> {
       );
     }
     const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
+    const all = deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp);
+    if (all.length > 0 && this.#logger) warnOfEarlyDelivery(this.#logger, topic, all, timestamp);
     return {
       topic,
       key: key === undefined || key === null ? null : field(this.#key, key, 'key'),
       value: value === undefined || value === null ? null : field(this.#value, value, 'value'),
-      headers: deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp),
+      headers: all,
       timestamp,
       id: input.id === undefined ? undefined : idOf(input),
       partition,

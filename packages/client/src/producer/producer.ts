@@ -59,7 +59,12 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     const { onDelivery } = options;
     this.#deps = deps;
     this.#settings = settings;
-    this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), options, deps.tracing);
+    this.#preparer = new RecordPreparer(
+      new CoarseClock(deps.ports.clock),
+      options,
+      deps.tracing,
+      deps.ports.logger,
+    );
     this.#reportsDeliveries = onDelivery !== undefined;
     this.#transactions = new TransactionCalls(options, this.#preparer, deps);
     const isShared = onDelivery === undefined && areDefaults(settings);

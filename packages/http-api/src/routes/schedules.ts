@@ -13,6 +13,7 @@ const schedule = z.object({
   owner: string.describe('The user with whose rights the records are written.'),
   nextMs: number.describe('The planned time of the first unwritten tick, in ms since 1970.'),
   problem: string.optional().describe('Why the schedule cannot write now.'),
+  warning: string.optional().describe('Why the timing is probably not what was meant.'),
 });
 
 export const SCHEDULE_ROUTES = {

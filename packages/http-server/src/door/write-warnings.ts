@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { hasRetention } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { deliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { looksLikeSeconds, secondsWarning } from '@relevo/http-api/time';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
@@ -15,8 +16,6 @@ import type { SentRecord } from './record-bodies.ts';
 /** Only the beginning of a value is examined, so that large writes stay fast. */
 const EXAMINED_BYTES = 16 * 1024;
 const DAY_MS = 24 * 3600 * 1000;
-/** A timestamp below this is probably a time in seconds, or a duration, sent by mistake. */
-const EARLY_1970_MS = 1e10;
 /** Matches what JavaScript makes of a value that was not serialized, such as "[object Object]". */
 const UNSERIALIZED = /^(\[object \w+\](,|$)|undefined$)/;
 const RECORD_LIST = /^\s*\{\s*("\w+"\s*:\s*"[^"]*"\s*,\s*)*"records"\s*:\s*\[/;
@@ -105,13 +104,9 @@ export function fieldWarnings(
         () => `"topic" is ignored: the record was written to "${topic}", as the URL says`,
       );
     const delay = headers?.find(({ key }) => key === DELIVER_AT_HEADER)?.value;
-    if (delay && readDeliverAt(delay) > 0 && readDeliverAt(delay) < EARLY_1970_MS)
-      note(
-        'delay',
-        at,
-        () =>
-          `the header ${DELIVER_AT_HEADER} is a time in 1970, so the job is due at once: use milliseconds since 1970`,
-      );
+    const early =
+      delay && deliverAtWarning(`the header ${DELIVER_AT_HEADER}`, readDeliverAt(delay), nowMs);
+    if (early) note('delay', at, () => early);
     if (ms === undefined || ms === NO_TIMESTAMP) return;
     const isExpired = expires && ms < nowMs - settings.retentionMs;
     if (settings.messageTimestampType === 'LogAppendTime')

@@ -10,6 +10,7 @@
  * Croner's own time zones are not used, because some expressions keep it busy for seconds in a gap.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import { dialectWarning } from '@relevo/domain/mistaken-timing';
 import type { Timing } from '@relevo/domain/schedules';
 import { CronDate, CronPattern } from 'croner';
 
@@ -131,9 +132,8 @@ function parse(cron: string): CronPattern {
     } as const;
     return new CronPattern(cron, undefined, options);
   } catch (error) {
-    throw invalid(
-      `cron ${quoted(cron)} is not valid: ${messageOf(error).replace('CronPattern: ', '')}`,
-    );
+    const reasons = [messageOf(error).replace('CronPattern: ', ''), dialectWarning(cron) ?? []];
+    throw invalid(`cron ${quoted(cron)} is not valid: ${reasons.flat().join('; ')}`);
   }
 }
 

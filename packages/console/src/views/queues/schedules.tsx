@@ -26,7 +26,7 @@ export function Schedules(): VNode | null {
               column.text('When', timingText),
               column.figure('Next', (row) => row.nextMs, time),
               column.text('Owner', (row) => row.owner),
-              { title: 'Problem', kind: 'prose', cell: (row) => row.problem },
+              { title: 'Problem', kind: 'prose', cell: (row) => row.problem ?? row.warning },
               column.buttons(({ topic, name }) => (
                 <Remove key={`${topic} ${name}`} topic={topic} name={name} />
               )),

@@ -1,3 +1,4 @@
+import { withWarning } from '@relevo/domain/mistaken-timing';
 import type { SCHEDULE_ROUTES } from '@relevo/http-api/routes/schedules';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 
@@ -5,7 +6,7 @@ export const scheduleHandlers = ({
   schedules,
 }: HttpDoorDeps): Handlers<typeof SCHEDULE_ROUTES> => ({
   listSchedules: async ({ topic }, { caller }) => ({
-    schedules: await schedules.list(caller, topic),
+    schedules: (await schedules.list(caller, topic)).map(withWarning),
   }),
   removeSchedule: async (named, { caller }) => ({ removed: await schedules.remove(caller, named) }),
 });

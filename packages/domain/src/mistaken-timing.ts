@@ -1,0 +1,61 @@
+/** Recognizes a schedule's timing that is valid, but was probably written for another scheduler, unit or place. */
+import type { Schedule, Timing } from './schedules.ts';
+
+const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
+/** Matches the number of a weekday, but not the 2 of `MON#2` or of a step. */
+const WEEKDAY_NUMBER = /(?<=^|[,-])[1-7]/g;
+
+/** The abbreviations that are taken as time zones and have other common meanings: what each means here, and the alternatives. */
+const ZONES = new Map<string, readonly [string, string]>([
+  ['ACT', ['Darwin', 'Australia/Darwin, Australia/Canberra or America/Rio_Branco']],
+  ['ART', ['Egypt', 'America/Argentina/Buenos_Aires or Africa/Cairo']],
+  ['AST', ['Alaska', 'America/Halifax, Asia/Riyadh or America/Anchorage']],
+  ['BST', ['Bangladesh', 'Europe/London or Asia/Dhaka']],
+  ['CST', ['Chicago', 'America/Chicago, Asia/Shanghai or America/Havana']],
+  ['ECT', ['Paris', 'America/Guayaquil or Europe/Paris']],
+  ['EST', ['UTC-5 without daylight saving time', 'America/New_York or America/Panama']],
+  ['IST', ['India', 'Asia/Kolkata, Europe/Dublin or Asia/Jerusalem']],
+  ['MST', ['UTC-7 without daylight saving time', 'America/Denver or America/Phoenix']],
+  ['NST', ['New Zealand', 'America/St_Johns or Pacific/Auckland']],
+  ['PST', ['Los Angeles', 'America/Los_Angeles or Asia/Manila']],
+  ['SST', ['the Solomon Islands', 'Asia/Singapore, Pacific/Pago_Pago or Pacific/Guadalcanal']],
+]);
+
+/** Returns what is probably wrong with a timing, and what to write instead. Undefined if nothing is. */
+export function timingWarning({ everyMs, cron = '', timeZone = '' }: Timing): string | undefined {
+  // Half hours, hours and days in seconds are multiples of 1,800. Meant as ms, they are odd intervals such as 86.4 s.
+  if (everyMs !== undefined && everyMs % 1800 === 0 && everyMs % 1000 !== 0)
+    return `everyMs ${everyMs} looks like seconds, but ticks every ${everyMs / 1000} s: for ${everyMs / 3600} h, write ${everyMs * 1000}`;
+  return [dialectWarning(cron), zoneWarning(timeZone)].filter(Boolean).join('; ') || undefined;
+}
+
+/** Adds the `warning` to a listed schedule, if it needs one. */
+export function withWarning(schedule: Schedule): Schedule {
+  const warning = timingWarning(schedule);
+  return warning === undefined ? schedule : { ...schedule, warning };
+}
+
+/** Recognizes the dialects of Amazon EventBridge and Quartz by their `?`, which stands for either the day or the weekday. */
+export function dialectWarning(cron: string): string | undefined {
+  const fields = cron.trim().split(/\s+/);
+  const endsWithYear = fields.length === 6 && (fields[2] === '?' || fields[4] === '?');
+  const own = endsWithYear ? fields.slice(0, 5) : fields;
+  const weekdays = own.at(-1) ?? '';
+  const named = weekdays.replaceAll(WEEKDAY_NUMBER, (day) => WEEKDAYS[Number(day) - 1] ?? day);
+  const meant = [...own.slice(0, -1), named].join(' ').replaceAll('?', '*');
+  if (endsWithYear)
+    return `the cron expression looks like EventBridge's, which ends with the year, but here six fields begin with the second: write "${meant}"`;
+  if (own.at(-3) === '?' && named !== weekdays)
+    return `the cron expression may be from Quartz or EventBridge, where weekday 1 is Sunday, but here it is Monday: if so, write "${meant}"; if not, write * for ?`;
+  return undefined;
+}
+
+function zoneWarning(timeZone: string): string | undefined {
+  const [meaning, names] = ZONES.get(timeZone.toUpperCase()) ?? [];
+  if (meaning !== undefined)
+    return `the time zone ${timeZone} is ambiguous, and here means ${meaning}: write ${names}`;
+  const [, sign, hours] = /^Etc\/GMT([+-])([1-9]\d?)$/i.exec(timeZone) ?? [];
+  if (hours === undefined) return undefined;
+  const [side, opposite] = sign === '+' ? ['behind', '-'] : ['ahead of', '+'];
+  return `the time zone ${timeZone} is ${hours} h ${side} UTC: for UTC${sign}${hours}, write Etc/GMT${opposite}${hours}, or better a city such as Europe/Berlin`;
+}
