@@ -86,6 +86,15 @@ followGuide('docs/programming/queues.md', async (reader) => {
     ['{"to":"ben"}', expect.any(Number), expect.any(Number), 'not an address'],
   ]);
 
+  await createTopics(relevo, 'letters');
+  const queue = relevo.queue({ group: 'post', topics: ['letters'], value: serializers.json() });
+  const globals = ownGlobals();
+  const sendEmail = async () => ({ messageId: 'm1' });
+  const reporting = reader.excerpt('onCompleted', { queue, sendEmail, ...globals });
+  await relevo.producer().send({ topic: 'letters', value: '{"to":"anna"}' });
+  await expect.poll(() => globals.printed, WAIT).toEqual([['sent to anna as m1']]);
+  await Promise.all([queue.close(), reporting]);
+
   const deadLetters = () => valuesOf(relevo, 'emails-failed');
   await reader.upTo('queue redrive');
   await expect.poll(deadLetters, WAIT).toHaveLength(2);

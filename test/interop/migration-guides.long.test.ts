@@ -152,7 +152,7 @@ test("the worker that replaces BullMQ's retries, stores a result, and rejects", 
   await until('the queue', () => relevo.admin.queues.describe('mailer'));
   const adding = start('add.mjs');
   await adding.ended;
-  expect(adding.lines).toEqual(['accepted sent to anna@example.com in attempt 2']);
+  expect(adding.lines).toEqual(['accepted in attempt 2']);
   expect((await relevo.admin.queues.describe('mailer')).settings).toContainEqual({
     name: 'share.rate.limit.max',
     value: '100',
@@ -162,6 +162,8 @@ test("the worker that replaces BullMQ's retries, stores a result, and rejects", 
   const letters = relevo.consumer({ topics: ['emails-failed'], from: 'earliest' });
   const { value: letter } = await letters[Symbol.asyncIterator]().next();
   expect(Object.values(stringHeaders(letter)).join()).toContain('no recipient');
+  const reports = ['sent to anna@example.com', 'gave up: no recipient'];
+  await expect.poll(() => worker.lines, WAIT).toEqual(reports);
   await worker.stop();
 });
 

@@ -9,7 +9,7 @@ import { inUsersProject } from './compiler.ts';
 import { CODE_BLOCK, USERS_PAGE, lineAt, readPages } from './pages.ts';
 
 const CONTEXT = `
-import type { GroupConsumer, Producer, Relevo, DefaultData, DefaultInput } from 'relevo/client';
+import type { GroupConsumer, Producer, Queue, Relevo, DefaultData, DefaultInput } from 'relevo/client';
 import type { StoredTable, Stream, StreamsApp } from 'relevo/streams';
 declare global {
   type OrderId = string & { brand: 'order' };
@@ -24,6 +24,7 @@ declare global {
   const relevo: Relevo;
   const producer: Producer<DefaultInput, DefaultInput>;
   const consumer: GroupConsumer<DefaultData, Order | null>;
+  const queue: Queue<DefaultData, { to: string } | null>;
   const app: StreamsApp;
   const orders: Stream<Order, OrderId>;
   const readings: Stream<number, string>;
@@ -34,6 +35,7 @@ declare global {
 
   function bill(order: Order, options?: { signal: AbortSignal }): Promise<void>;
   function invoiceFor(order: Order): Promise<Invoice>;
+  function sendEmail(mail: { to: string } | null): Promise<{ messageId: string }>;
   function sumOf(records: readonly object[]): string;
   function isValid(value: DefaultData): boolean;
   function trySending(value: DefaultData): Promise<boolean>;

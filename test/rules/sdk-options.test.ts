@@ -37,7 +37,11 @@ const SECTIONS: readonly (readonly [title: string, where: string, ...types: stri
     '`relevo.queue(options)`, which stores [some options](../programming/queues.md#settings) for all workers',
     'QueueOptions',
   ],
-  ['Job handlers', '`queue.run(options)`', 'JobRunOptions'],
+  [
+    'Job handlers',
+    '`queue.run(options)`, which also takes a serializer as [`result`](../programming/queues.md#progress-and-results)',
+    'JobRunOptions',
+  ],
   ['Releasing a job', '`job.release(options)`', 'ReleaseOptions'],
   [
     'Processor',

@@ -8,6 +8,8 @@ export interface RetryPolicy {
   /** Wait before the first retry, in ms. */
   readonly initialMs: number;
   readonly maxMs: number;
+  /** The part of each wait, 0 to 1, that may be left out at random. Default: waits vary by 20% in either direction. */
+  readonly jitter?: number | undefined;
 }
 
 /** The backoff for retries without a more specific policy. It is slow, as a refusing broker may be overloaded. */
@@ -35,5 +37,6 @@ export function backoffMs(
   random: Pick<Random, 'float'>,
 ): number {
   const plain = Math.min(policy.maxMs, policy.initialMs * FACTOR ** Math.min(attempt, 30));
+  if (policy.jitter !== undefined) return plain * (1 - policy.jitter * random.float());
   return plain * (1 + JITTER * (random.float() * 2 - 1));
 }

@@ -40,6 +40,8 @@ export interface RelevoErrorMore extends ErrorOptions {
   readonly outcomeUnknown?: boolean;
   /** Only with LOG_TRUNCATED. */
   readonly truncation?: Truncation;
+  /** Whether the error is about a job that was cancelled. Default: false. */
+  readonly isCancelled?: boolean;
 }
 
 export class RelevoError extends Error {
@@ -52,12 +54,15 @@ export class RelevoError extends Error {
   readonly outcomeUnknown: boolean;
   /** Only with LOG_TRUNCATED: the records that are gone. */
   readonly truncation: Truncation | undefined;
+  /** True if the error is about a job that was cancelled. A job that has only lost its lock has the same code. */
+  readonly isCancelled: boolean;
 
   constructor(code: RelevoErrorCode, message: string, more: RelevoErrorMore = {}) {
     super(message, more);
     this.code = code;
     this.outcomeUnknown = more.outcomeUnknown ?? false;
     this.truncation = more.truncation;
+    this.isCancelled = more.isCancelled ?? false;
   }
 
   /** Whether retrying later may help. */

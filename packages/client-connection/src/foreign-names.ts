@@ -117,6 +117,10 @@ const HINTS: Readonly<Record<string, Hints>> = {
     ...forAll(['eachMessage', 'handler', 'processor'], 'pass the function to run({ handler })'),
     ...forAll(['lockDuration', 'stalledInterval'], meant('lockMs')),
     defaultJobOptions: 'pass "retry" to run()',
+    ...forAll(
+      ['result', 'onCompleted', 'onFailed'],
+      'pass it beside the handler: run({ handler, … })',
+    ),
     maxStalledCount: 'a lost lock counts as one of the "attempts"',
     limiter: 'use "rateLimit": { max, perMs }',
     autorun: 'call run({ handler }) to start the work',

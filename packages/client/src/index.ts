@@ -114,6 +114,7 @@ export type {
   QueueOptions,
   QueueRunOptions,
   QueueSettings,
+  ResultRunOptions,
 } from './queue/queue-options.ts';
 export type { QueuesAdmin } from './queue/queues-admin.ts';
 export type {
@@ -134,6 +135,9 @@ export type {
   QueueRedrive,
   QueueStall,
   RedrivenJobs,
+  ResultLookup,
+  ResultStatus,
+  ResultWait,
   RetriedJob,
 } from './queue/queues-admin-types.ts';
 export type { BrokersAdmin, DecommissionOptions, StopCheck } from './brokers-admin.ts';

@@ -344,6 +344,7 @@ export class Relevo {
     const [options, decoderOf] = withNames<QueueOptions<Key, Value>>(given, this.#deps());
     const queue: Queue<Key, Value> = new Queue(options, {
       ...this.#deps(),
+      queues: this.admin.queues,
       decoderOf,
       onClosed: (error) => this.#readers.delete(queue, error),
     });

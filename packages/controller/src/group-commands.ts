@@ -7,12 +7,18 @@ import { actorKey } from '@relevo/base/rights';
 import type { AlterGroupConfig, Decision, Nothing } from './commands.ts';
 import {
   JOBS_LEVEL,
+  JOB_NAMES_LEVEL,
   METADATA_VERSION,
   OWNERS_LEVEL,
   SHARE_GROUPS_LEVEL,
   levelOf,
 } from './features.ts';
-import { DEAD_LETTER_SETTING, checkGroupSetting, checkGroupSettingName } from './group-config.ts';
+import {
+  DEAD_LETTER_SETTING,
+  JITTER_SETTING,
+  checkGroupSetting,
+  checkGroupSettingName,
+} from './group-config.ts';
 import type { ClusterImage } from './image.ts';
 import { validateGroupId } from './parts/groups.ts';
 import type { GroupRecord, GroupSettingRecord } from './parts/groups.ts';
@@ -44,7 +50,8 @@ export function decideAlterGroupConfig(
   const records: GroupSettingRecord[] = [];
   for (const [name, given] of set) {
     const value = checkGroupSetting(name, given);
-    if (name.startsWith('share.rate.limit.')) checkRateLimitLevel(image, name);
+    if (name.startsWith('share.rate.limit.')) checkLevel(image, name, JOBS_LEVEL);
+    if (name === JITTER_SETTING) checkLevel(image, name, JOB_NAMES_LEVEL);
     const was = present?.get(name);
     if (was === value || (onlyIfUnset && was !== undefined)) continue;
     records.push({ kind: 'groupSetting', groupId: group, name, value });
@@ -79,10 +86,10 @@ function ownerChange(
   return after === before ? [] : [{ kind: 'deadLetterOwner', groupId: group, owner }];
 }
 
-function checkRateLimitLevel({ features }: ClusterImage, name: string): void {
+function checkLevel({ features }: ClusterImage, name: string, needed: number): void {
   const level = levelOf(features, METADATA_VERSION);
-  if (level >= JOBS_LEVEL) return;
-  const message = `${name} needs ${METADATA_VERSION} ${JOBS_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`;
+  if (level >= needed) return;
+  const message = `${name} needs ${METADATA_VERSION} ${needed}, and the cluster uses ${level}: upgrade all nodes first`;
   throw new ApiError('INVALID_CONFIG', message);
 }
 

@@ -20,6 +20,7 @@ export type ShareOffsetReset =
 export type ShareSettings = ValuesOf<typeof SHARE_ROWS>;
 
 export const DEAD_LETTER_SETTING = 'errors.deadletterqueue.topic.name';
+export const JITTER_SETTING = 'share.retry.backoff.jitter';
 
 const HOUR_MS = 3600 * 1000;
 const DAY_MS = 24 * HOUR_MS;
@@ -103,6 +104,11 @@ export const SHARE_ROWS = {
     name: 'share.result.retention.ms',
     schema: integer(0, 30 * DAY_MS).default(DAY_MS),
     text: 'How long the result of a job can be read.',
+  },
+  retryBackoffJitter: {
+    name: JITTER_SETTING,
+    schema: ofKind<number>({ type: 'fraction', min: 0, max: 1 }).default(0),
+    text: 'Each delay after a failed attempt is shortened at random by up to this part of it.',
   },
   retryBackoffMaxMs: {
     name: 'share.retry.backoff.max.ms',

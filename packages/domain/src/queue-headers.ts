@@ -25,6 +25,15 @@ export const JOB_RESULT_BYTES_MAX: number = 16 * 1024;
 /** The broker truncates a failed job's error message or rejection reason to this many characters. */
 export const JOB_ERROR_LENGTH_MAX = 500;
 
+/** The errors that a broker stores for an attempt that no worker has ended. Workers recognize these texts. */
+export const ABANDONED: Readonly<Record<'byWorker' | 'byLock', string>> = {
+  byWorker: 'the worker left or died before it acknowledged the job',
+  byLock: 'the lock ran out before the worker acknowledged the job',
+};
+
+/** The words with which a worker is told of a cancellation. Workers recognize this text. */
+export const JOB_CANCELLED = 'the job was cancelled';
+
 /** All names in `DEAD_LETTER_HEADERS` start with this. */
 export const DEAD_LETTER_HEADER_PREFIX = 'relevo-dead-letter-';
 

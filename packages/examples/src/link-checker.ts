@@ -15,15 +15,16 @@ const queue = relevo.queue({
 
 await queue.run({
   concurrency: 20,
-  retry: { attempts: 4, initialMs: 500 },
+  retry: { attempts: 4, initialMs: 500, jitter: 0.5 },
   timeoutMs: 10_000,
   deadLetterTopic: 'links-failed',
+  result: serializers.json<{ status: number }>(),
   handler: async (job, { signal }) => {
     if (job.value === null || !URL.canParse(job.value)) throw new UnrecoverableError('not a URL');
     const { status } = await fetch(job.value, { method: 'HEAD', signal });
     // An error releases the job, so it comes again after the back-off.
     if (status >= 500) throw new Error(`the server answered ${status}`);
     console.log(`${status} ${job.value}`);
-    await job.accept({ status });
+    return { status };
   },
 });

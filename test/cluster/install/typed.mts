@@ -164,3 +164,28 @@ export async function narrowing(relevo: Relevo): Promise<void> {
   await wide.close();
   for await (const { topic } of relevo.consumer({ topics: [orders] })) if (topic === 'old') break;
 }
+
+export async function results(relevo: Relevo): Promise<number | undefined> {
+  const result = serializers.json<{ pages: number }>();
+  const queue = relevo.queue({ group: 'printer', topics: [orders] });
+  await queue.run({
+    result,
+    handler: async (job) => ({ pages: job.value.cents }),
+    onCompleted: (job, stored) => [job.value.id, stored?.pages.toFixed()],
+    // @ts-expect-error A job that cannot be deserialized has no value.
+    onFailed: (job) => job.value.id,
+  });
+  // @ts-expect-error The result has the wrong type.
+  await queue.run({ result, handler: async () => ({ pages: 'two' }) });
+  const both = relevo.queue({ group: 'printer', topics: [orders, notes] });
+  await both.run({
+    result,
+    handler: (job) => ({ pages: job.topic === 'typed-orders' ? job.value.cents : 1 }),
+    onCompleted: (_, stored) => stored?.pages.toFixed(),
+  });
+  // @ts-expect-error So has this one.
+  await both.run({ result, handler: () => 'two' });
+  const receipt = { topic: 'typed-orders', partition: 0, offset: 0 };
+  (await relevo.admin.queues.job('printer', receipt)).result?.readInt8();
+  return (await relevo.admin.queues.waitForJob('printer', receipt, { result })).result?.pages;
+}

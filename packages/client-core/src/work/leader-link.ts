@@ -17,6 +17,7 @@ import { ERRORS } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/base/ports';
+import { JOB_CANCELLED } from '@relevo/domain/queue-headers';
 import type { Source } from './credit-plan.ts';
 import { ALREADY, FAILOVER_MAX_MS, GIVE_BACK, RENEW, lostLock } from './held-job.ts';
 import type { HeldJob, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
@@ -322,6 +323,7 @@ export class LeaderLink implements JobOrigin {
     this.#takesClaims = response.takesClaims === true;
     this.#pending.retryForMs = this.#takesClaims ? this.leaseMs : 0;
     const nowMs = this.#deps.clock.monotonicMs();
+    if (response.cancelled?.length) this.#onEndedCancelled(response.cancelled, response.lost);
     for (const outcome of response.outcomes) this.#pending.answered(outcome, nowMs);
     for (const answer of response.claims ?? []) {
       this.#claims.get(answer.id)?.(answer);
@@ -344,12 +346,20 @@ export class LeaderLink implements JobOrigin {
     this.#events.onHeard();
   }
 
+  /** Marks the cancelled jobs whose last acknowledgement is in flight, so that its outcome is not taken for a failure of the job. */
+  #onEndedCancelled(cancelled: readonly CancelledJob[], lost: readonly CancelledJob[] = []): void {
+    // For older workers, the leader also lists lost jobs as cancelled.
+    const [isCancelled, isLost] = [isAmong(cancelled), isAmong(lost)];
+    for (const job of this.#pending.sentJobs())
+      if (job.ended !== undefined && isCancelled(job) && !isLost(job)) job.isCancelled = true;
+  }
+
   #onCancelled(cancelled: readonly CancelledJob[]): void {
     const isCancelled = isAmong(cancelled);
     for (const job of this.#held) {
       if (job.isCancelled || !isCancelled(job)) continue;
       job.isCancelled = true;
-      job.onLost?.({ code: 'INVALID_RECORD_STATE', message: 'the job was cancelled' });
+      job.onLost?.({ code: 'INVALID_RECORD_STATE', message: JOB_CANCELLED });
     }
   }
 

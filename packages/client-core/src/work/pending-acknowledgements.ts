@@ -56,6 +56,11 @@ export class PendingAcknowledgements {
     return this.#unsent.length > 0;
   }
 
+  /** The jobs whose acknowledgements wait for the leader's answer. */
+  sentJobs(): HeldJob[] {
+    return [...this.#sent.values()].flat().map(({ job }) => job);
+  }
+
   add(entry: Entry): void {
     this.#size++;
     const last = this.#unsent.at(-1);

@@ -54,6 +54,8 @@ const NO_DEMAND: Demand = { free: 0, prefetch: 0 };
 export class WorkSession {
   /** Set while a partition has no reachable leader. `sinceMs` is monotonic, and `why` names the partition. */
   stall: { readonly sinceMs: number; readonly why: string } | undefined;
+  /** How many attempts a job gets, as a leader has last said. It can change while a job runs. */
+  attemptsMax: number = Infinity;
   readonly #options: SessionOptions;
   readonly #deps: SessionDeps;
   readonly #owner: SessionOwner;
@@ -233,6 +235,7 @@ export class WorkSession {
       awaitsFailover: () => this.#awaitsFailover,
       onRules: ({ attemptsMax, takesClaims = false, isUnordered = false, problems }) => {
         this.#problems.set(link, problems);
+        this.attemptsMax = attemptsMax;
         this.#mayPrefetch = attemptsMax !== 1;
         this.#handOvers.areSupported ||= takesClaims;
         this.#clusterLeaseMs = takesClaims && isUnordered ? link.leaseMs : 0;

@@ -1,4 +1,5 @@
 /** Options of `run`, and their checks. */
+import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { checkNames, invalid, oneOf, wholeWithin } from '@relevo/client-connection/options';
 import type { NamesOf } from '@relevo/client-connection/options';
@@ -45,7 +46,7 @@ export interface RunSettings<Key, Value> {
   readonly timeoutMs: number | undefined;
   readonly aheadBytes: number;
   readonly attempts: number;
-  readonly backoff: { readonly initialMs: number; readonly maxMs: number };
+  readonly backoff: RetryPolicy;
   readonly deadLetterTopic: string | undefined;
   readonly batchRecords: number;
   readonly handle: (
@@ -78,6 +79,7 @@ export function retrySettings(
     backoff: {
       initialMs: wholeWithin('retry.initialMs', initialMs, 0, HOUR_MS),
       maxMs: wholeWithin('retry.maxMs', maxMs, 0, HOUR_MS),
+      jitter: retry.jitter,
     },
   };
 }

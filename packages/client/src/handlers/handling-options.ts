@@ -1,5 +1,5 @@
 /** The options of `run` that groups, queues and processors share, and their checks. */
-import { DAY_MS, checkNames, wholeWithin } from '@relevo/client-connection/options';
+import { DAY_MS, checkNames, wholeWithin, within } from '@relevo/client-connection/options';
 import type { NamesOf } from '@relevo/client-connection/options';
 
 /** The second argument of a handler. */
@@ -20,6 +20,11 @@ export interface RetryOptions {
   readonly initialMs?: number;
   /** Longest wait between two attempts, in ms. Default: 10,000; in a queue, 1 hour. */
   readonly maxMs?: number;
+  /**
+   * Each wait is shortened at random by up to this part of it, 0 to 1, so that retries do not all come at once. Default: waits
+   * vary by 20% either way; in a queue, 0.
+   */
+  readonly jitter?: number;
 }
 
 export type Ordering = 'partition' | 'key' | 'none';
@@ -54,11 +59,17 @@ export const HANDLING_NAMES: NamesOf<HandlingOptions> = {
   deadLetterTopic: true,
   timeoutMs: true,
 };
-const RETRY_NAMES: NamesOf<RetryOptions> = { attempts: true, initialMs: true, maxMs: true };
+const RETRY_NAMES: NamesOf<RetryOptions> = {
+  attempts: true,
+  initialMs: true,
+  maxMs: true,
+  jitter: true,
+};
 
 /** Checks the options whose limits are the same for all kinds of readers. Throws INVALID_ARGUMENT. */
 export function checkHandling({ concurrency, retry = {}, timeoutMs }: HandlingOptions): void {
   checkNames('retry policy', retry, RETRY_NAMES);
+  if (retry.jitter !== undefined) within('retry.jitter', retry.jitter, 0, 1);
   if (concurrency !== undefined) wholeWithin('concurrency', concurrency, 1, 10_000);
   if (timeoutMs !== undefined) wholeWithin('timeoutMs', timeoutMs, 1, DAY_MS);
 }

@@ -47,7 +47,10 @@ export function withTimeout<Input, Context extends HandlerContext>(
     wait(timeoutMs);
     running.add(cancel);
     try {
-      await Promise.race([late.promise, handler(input, { ...context, signal: controller.signal })]);
+      return await Promise.race([
+        late.promise,
+        handler(input, { ...context, signal: controller.signal }),
+      ]);
     } finally {
       cancel();
       running.delete(cancel);

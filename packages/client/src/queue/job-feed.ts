@@ -58,6 +58,10 @@ export class JobFeed {
     return this.#session?.problems.map(leaderProblem) ?? [];
   }
 
+  isLastAttempt(job: HeldJob): boolean {
+    return this.#session ? job.attempt >= this.#session.attemptsMax : job.isLastAttempt;
+  }
+
   /** Starts fetching jobs. Call it once the worker has joined the queue, and again if the cluster is replaced. */
   start(
     member: { readonly memberId: string; readonly metadataIndex: number },

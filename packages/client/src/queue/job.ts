@@ -6,16 +6,14 @@ import { RENEW, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
 import { originOf } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
-import {
-  DELAY_MAX_MS,
-  JOB_ERROR_LENGTH_MAX,
-  JOB_RESULT_BYTES_MAX,
-} from '@relevo/domain/queue-headers';
+import { DELAY_MAX_MS, JOB_CANCELLED, JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { checkNames, invalid } from '@relevo/client-connection/options';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
+import type { Serializer } from '../serializers.ts';
+import { bytesOf, resultBytes } from './job-results.ts';
 
 /** A result or progress, up to 16 KiB. Bytes are stored as they are, strings as UTF-8, and other values as JSON. */
 export type JobData = Uint8Array | string | number | boolean | object | null;
@@ -40,9 +38,12 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
    * sent. Unlike `offset`, it stays the same when the job is retried or redriven.
    */
   readonly origin: string;
-  /** Aborted when the job is cancelled, its lock is lost, or `timeoutMs` has passed. Stop working then: another worker may get the job. */
+  /**
+   * Aborted when the job is cancelled (`signal.reason.isCancelled`), its lock is lost, or `timeoutMs` has passed. Stop working
+   * then: another worker may get the job.
+   */
   readonly signal: AbortSignal;
-  /** Marks the job as done. `result` is stored, and can be read with `admin.queues.job`. */
+  /** Marks the job as done. `result` is stored, by the serializer `result` of `run` if there is one, and can be read with `admin.queues.job`. */
   accept(result?: JobData): Promise<void>;
   /** The attempt has failed. The job comes again if it has attempts left. */
   release(options?: ReleaseOptions): Promise<void>;
@@ -56,7 +57,24 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
   progress(progress: JobData): Promise<void>;
 }
 
+/** How a worker has ended an attempt. `given` is the result or the error, as the application gave it. */
+export interface Ending {
+  readonly action: JobAction;
+  readonly given: unknown;
+}
+
+/** Is told how each attempt begins and ends. See `JobReports`. */
+export interface AttemptListener<Key, Value> {
+  started(held: HeldJob): void;
+  ended(job: Job<Key, Value>, held: HeldJob, ending: Ending, failure: JobFailure | undefined): void;
+  lost(job: Job<Key, Value>, held: HeldJob): void;
+}
+
 export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
+  /** The serializer for results, if `run` was given one. */
+  result: Serializer<unknown, unknown> | undefined;
+  /** Set by `run`. A for-await loop reports nothing. */
+  reports: AttemptListener<Key, Value> | undefined;
   readonly logger: Logger;
   readonly decoderOf: DecoderOf | undefined;
   /** Called when the job is acknowledged or has lost its lock. It may be called more than once. */
@@ -96,12 +114,18 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     this.#context = context;
     // The cast is safe: with `defineTopic` there are no deserializers, so these are raw bytes.
     if (context.decoderOf !== undefined) Object.assign(this, context.decoderOf(this as Job)());
-    held.onLost = ({ code, message }) => {
+    held.onLost = (failure) => {
+      const { code, message } = failure;
       const isLost = held.ended !== undefined;
       if (isLost)
         context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });
-      DeliveredJob.controllerOf(this).abort(new RelevoError(code, `${jobName(held)}: ${message}`));
-      if (isLost) context.onEnded(held);
+      const more = { isCancelled: isCancellation(held, failure) };
+      DeliveredJob.controllerOf(this).abort(
+        new RelevoError(code, `${jobName(held)}: ${message}`, more),
+      );
+      if (!isLost) return;
+      context.reports?.lost(this, held);
+      context.onEnded(held);
     };
   }
 
@@ -118,17 +142,16 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   async accept(result?: JobData): Promise<void> {
-    if (result === undefined) return this.#acknowledge(ACCEPT);
-    return this.#acknowledge({ case: 'accept', value: { result: bytesOf('result', result) } });
+    return this.#acknowledge(acceptWith(result, this.#context.result), result);
   }
 
   async release(options: ReleaseOptions = {}): Promise<void> {
     checkNames('call of release', options, { delayMs: true, error: true });
     const delayMs = options.delayMs === undefined ? undefined : checkedDelay(options.delayMs);
-    return this.#acknowledge({
-      case: 'release',
-      value: { delayMs, error: errorText(options.error) },
-    });
+    return this.#acknowledge(
+      { case: 'release', value: { delayMs, error: errorText(options.error) } },
+      options.error,
+    );
   }
 
   async postpone(options: { readonly delayMs: number }): Promise<void> {
@@ -140,7 +163,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   async reject(reason?: unknown): Promise<void> {
-    return this.#acknowledge({ case: 'reject', value: { reason: errorText(reason) } });
+    return this.#acknowledge({ case: 'reject', value: { reason: errorText(reason) } }, reason);
   }
 
   renew(): Promise<void> {
@@ -151,10 +174,12 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     return this.#acknowledge({ case: 'renew', value: { progress: bytesOf('progress', progress) } });
   }
 
-  #acknowledge(action: JobAction): Promise<void> {
+  #acknowledge(action: JobAction, given?: unknown): Promise<void> {
     const held = this.#held;
+    const isEnding = held.ended === undefined && action.case !== 'renew';
     return new Promise((resolve, reject) => {
       held.origin.acknowledge(held, action, (failure) => {
+        if (isEnding) this.#context.reports?.ended(this, held, { action, given }, failure);
         if (failure !== undefined) return reject(acknowledgementError(held, action, failure));
         warnIfFailed(this.#context.logger, held, action);
         resolve();
@@ -164,25 +189,46 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 }
 
+/** Returns the action that accepts a job with this result. Throws if the result cannot be stored. */
+export function acceptWith(
+  given: unknown,
+  serializer: Serializer<unknown, unknown> | undefined,
+): JobAction {
+  const result = resultBytes(given, serializer);
+  return result === undefined ? ACCEPT : { case: 'accept', value: { result } };
+}
+
+/** Returns the error text that an action gives to the leader. */
+export const errorOf = (action: JobAction): string | undefined =>
+  action.case === 'reject'
+    ? action.value.reason
+    : action.case === 'release'
+      ? action.value.error
+      : undefined;
+
+/** A new leader tells of a cancellation only in the reason with which it refuses the job's claim. */
+const isCancellation = (job: HeldJob, { message }: JobFailure): boolean =>
+  job.isCancelled || message.includes(JOB_CANCELLED);
+
 /** Logs a job if this confirmed acknowledgement was its rejection, or the release of its last attempt. */
 export function warnIfFailed(logger: Logger, job: HeldJob, action: JobAction): void {
   const isFinal = action.case === 'reject' || (action.case === 'release' && job.isLastAttempt);
   if (!isFinal || job.isCancelled) return;
-  const error =
-    (action.case === 'reject' ? action.value.reason : action.value.error) ?? 'none was given';
+  const error = errorOf(action) ?? 'none was given';
   logger.warn('a job has failed for good', { job: jobName(job), attempt: job.attempt, error });
 }
 
 export function acknowledgementError(
   job: HeldJob,
   action: JobAction,
-  { code, message }: JobFailure,
+  failure: JobFailure,
 ): RelevoError {
+  const { code, message } = failure;
   const outcomeUnknown = code === 'REQUEST_TIMED_OUT';
   const text = outcomeUnknown
     ? `the call to ${action.case} ${jobName(job)} was not confirmed: ${message}; it may have taken effect, or the job may come again`
     : `cannot ${action.case} ${jobName(job)}: ${message}`;
-  return new RelevoError(code, text, { outcomeUnknown });
+  return new RelevoError(code, text, { outcomeUnknown, isCancelled: isCancellation(job, failure) });
 }
 
 /** Cuts an error message to the length that brokers store. `Buffer` replaces a surrogate pair that was cut in two. */
@@ -199,17 +245,4 @@ function checkedDelay(delayMs: number): number {
   if (typeof delayMs === 'number' && delayMs >= 0 && delayMs <= DELAY_MAX_MS)
     return Math.ceil(delayMs);
   throw invalid('delayMs', `a number from 0 to ${DELAY_MAX_MS} (30 days)`, delayMs);
-}
-
-function bytesOf(name: string, data: JobData): Uint8Array {
-  let bytes: Uint8Array;
-  try {
-    if (data instanceof Uint8Array) bytes = data;
-    else bytes = Buffer.from(typeof data === 'string' ? data : JSON.stringify(data));
-  } catch {
-    throw invalid(name, 'bytes, a string or a JSON value', data);
-  }
-  if (bytes.length <= JOB_RESULT_BYTES_MAX) return bytes;
-  const message = `the ${name} has ${bytes.length} bytes, but at most ${JOB_RESULT_BYTES_MAX} are allowed; store it elsewhere, and pass a reference`;
-  throw new RelevoError('INVALID_ARGUMENT', message);
 }

@@ -19,6 +19,7 @@ import type { ReadingOptions } from '../consumer/consumer-options.ts';
 import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
 import type { HandlerContext, HandlingOptions } from '../handlers/handling-options.ts';
 import type { Isolation } from '../isolation.ts';
+import type { Serializer } from '../serializers.ts';
 import type { Job } from './job.ts';
 
 /** Settings for all workers of a queue, stored in the cluster when a worker joins. Omitted ones stay as they are. */
@@ -70,6 +71,13 @@ export interface QueueOptions<Key, Value>
 export type JobHandler<Key, Value> = (job: Job<Key, Value>) => unknown;
 
 export interface QueueRunOptions<Key, Value> {
+  /** Called once for each job that this worker has accepted, when the cluster has confirmed that. `result` is what was stored. It is not awaited. */
+  readonly onCompleted?: (job: Job<Key, Value>, result: unknown) => unknown;
+  /**
+   * Called once for each job that has failed for good at this worker, when the cluster has confirmed that. A job that cannot
+   * be deserialized has no `key` and `value`. It is not awaited.
+   */
+  readonly onFailed?: (job: Job<Key | undefined, Value | undefined>, error: Error) => unknown;
   /**
    * Called once the worker has tried to accept a job whose handler succeeded. `error` means that
    * the accept failed or, with `error.outcomeUnknown`, may have failed. Default: errors are logged.
@@ -83,6 +91,27 @@ export interface JobRunOptions<Key, Value> extends HandlingOptions, QueueRunOpti
   /** Called for each job. The job is accepted when this has finished, unless the handler has acknowledged it. */
   readonly handler: (job: Job<Key, Value>, context: HandlerContext) => unknown;
 }
+
+/** The options of `run` for a handler whose return value is stored. */
+export interface ResultRunOptions<Key, Value, Result> extends Omit<
+  JobRunOptions<Key, Value>,
+  'handler' | 'onCompleted'
+> {
+  /** The serializer for results, which can have up to 16 KiB. A job whose result cannot be stored fails without a retry. */
+  readonly result: Serializer<Result, unknown>;
+  /** Called for each job. What it returns is stored, and `admin.queues.waitForJob` reads it with the same serializer. */
+  readonly handler: (
+    job: Job<Key, Value>,
+    context: HandlerContext,
+  ) => NoInfer<Result> | void | PromiseLike<NoInfer<Result> | void>;
+  /** As without a serializer, but `result` has its type. */
+  readonly onCompleted?: (job: Job<Key, Value>, result: NoInfer<Result> | undefined) => unknown;
+}
+
+/** The options of `run`, with or without a serializer for results. */
+export type AnyRunOptions<Key, Value> = JobRunOptions<Key, Value> & {
+  readonly result?: Serializer<unknown, unknown>;
+};
 
 /** The checked options with defaults. */
 export interface WorkerSettings {
@@ -120,7 +149,12 @@ const NAMES: NamesOf<QueueOptions<never, never>> = {
   resultRetentionMs: true,
   rateLimit: true,
 };
-const CALLBACK_NAMES: NamesOf<QueueRunOptions<never, never>> = { onAccepted: true, onError: true };
+const CALLBACK_NAMES: NamesOf<QueueRunOptions<never, never>> = {
+  onCompleted: true,
+  onFailed: true,
+  onAccepted: true,
+  onError: true,
+};
 const LOCK_MAX_MS = 12 * 3_600_000;
 
 /** Validates a queue worker's options and fills in defaults. Throws INVALID_ARGUMENT. */
@@ -145,7 +179,7 @@ function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings
   const optionNames = new Map<string, string>();
   const settings = new Map<string, string>();
   checkHandling(options);
-  const { attempts, initialMs, maxMs } = options.retry ?? {};
+  const { attempts, initialMs, maxMs, jitter } = options.retry ?? {};
   const { rateLimit } = options;
   if (rateLimit !== undefined) {
     checkNames('rate limit', rateLimit, { max: true, perMs: true });
@@ -157,6 +191,7 @@ function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings
     'retry.attempts': attempts,
     'retry.initialMs': initialMs,
     'retry.maxMs': maxMs,
+    'retry.jitter': jitter,
     'rateLimit.max': rateLimit?.max,
     'rateLimit.perMs': rateLimit?.perMs,
   };
@@ -181,6 +216,7 @@ function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings
   add(['attempts', 'retry.attempts'], 'share.delivery.count.limit', between(1, 1000));
   add(['backoffMs', 'retry.initialMs'], 'share.retry.backoff.ms', between(0, DELAY_MAX_MS));
   add(['backoffMaxMs', 'retry.maxMs'], 'share.retry.backoff.max.ms', between(0, DELAY_MAX_MS));
+  add(['retry.jitter'], 'share.retry.backoff.jitter', (_, part) => part);
   add(['deadLetterTopic'], 'errors.deadletterqueue.topic.name', text);
   add(['ordering', 'by'], 'share.ordering', among('none', 'key'));
   add(['lockMs'], 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
@@ -193,16 +229,24 @@ function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings
 
 /** Validates the arguments of `run`, and converts `run(handler, more)` to one options object. */
 export function jobRunOptions<Key, Value>(
-  first: JobRunOptions<Key, Value> | JobHandler<Key, Value>,
+  first: AnyRunOptions<Key, Value> | JobHandler<Key, Value>,
   more: QueueRunOptions<Key, Value>,
-): JobRunOptions<Key, Value> {
+): AnyRunOptions<Key, Value> {
   checkNames('call of run', more, CALLBACK_NAMES);
-  const options: JobRunOptions<Key, Value> =
+  const options: AnyRunOptions<Key, Value> =
     typeof first === 'function' ? { ...more, handler: (job) => first(job) } : first;
   if (typeof options === 'object')
-    checkNames("worker's run", options, { handler: true, ...HANDLING_NAMES, ...CALLBACK_NAMES });
+    checkNames("worker's run", options, {
+      handler: true,
+      result: true,
+      ...HANDLING_NAMES,
+      ...CALLBACK_NAMES,
+    });
   if (typeof options?.handler !== 'function')
     throw invalid('the handler', 'a function', options?.handler ?? first);
+  checkMethods('result', options.result, ['serialize']);
+  checkFunction('onCompleted', options.onCompleted);
+  checkFunction('onFailed', options.onFailed);
   checkFunction('onAccepted', options.onAccepted);
   checkFunction('onError', options.onError);
   return options;

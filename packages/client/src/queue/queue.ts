@@ -31,30 +31,51 @@ import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
+import { JobReports } from './job-reports.ts';
 import { JobWatch } from './job-watch.ts';
-import { ACCEPT, DeliveredJob, acknowledgementError, errorText, warnIfFailed } from './job.ts';
-import type { Job, JobContext } from './job.ts';
+import {
+  ACCEPT,
+  DeliveredJob,
+  acceptWith,
+  acknowledgementError,
+  errorText,
+  warnIfFailed,
+} from './job.ts';
+import type { Ending, Job, JobContext } from './job.ts';
 import { QueueMembership } from './queue-membership.ts';
 import { jobRunOptions, withHandling, workerSettings } from './queue-options.ts';
 import type {
+  AnyRunOptions,
   JobHandler,
   JobRunOptions,
   QueueOptions,
   QueueRunOptions,
+  ResultRunOptions,
   WorkerSettings,
 } from './queue-options.ts';
+import type { QueuesAdmin } from './queues-admin.ts';
 import { SettingsWatch } from './settings-watch.ts';
 import { untilStartOffsets } from './start-offsets.ts';
 
 export interface QueueDeps extends LinkDeps {
   readonly clientId: string;
   readonly figures: Figures;
+  readonly queues: Pick<QueuesAdmin, 'job'>;
   readonly tracing?: Tracing | undefined;
   readonly decoderOf?: DecoderOf | undefined;
   readonly onClosed: (error: RelevoError | undefined) => void;
 }
 
 const RELEASE: JobAction = { case: 'release', value: { delayMs: undefined, error: undefined } };
+
+/** Stands in for the deserializers of an unreadable job. Only `onFailed` gets that job, and its type allows undefined. */
+const UNREAD = { serialize: () => null, deserialize: () => undefined as never };
+const ACCEPTED: Ending = { action: ACCEPT, given: undefined };
+
+const rejection = (error: unknown): Ending => ({
+  action: { case: 'reject', value: { reason: errorText(error) } },
+  given: error,
+});
 
 type Handle<Key, Value> = (job: DeliveredJob<Key, Value>, context: HandlerContext) => unknown;
 
@@ -83,6 +104,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #joined = deferred<void>();
   readonly #stopStarting = new AbortController();
   readonly #loops: Promise<void>[] = [];
+  #reports: JobReports<Key, Value> | undefined;
   #starting: Promise<void> | undefined;
   #leftToRejoin: Promise<void> | undefined;
   #isUsed = false;
@@ -105,6 +127,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#feed = new JobFeed(settings, deps);
     this.#context = {
       ...deserializersOf(options),
+      result: undefined,
+      reports: undefined,
       logger: ports.logger,
       decoderOf: deps.decoderOf,
       onEnded: (job) => this.#feed.ended(job),
@@ -143,16 +167,18 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
+  /** Like the other form of `run`, and stores what the handler returns. */
+  run<Result>(options: ResultRunOptions<Key, Value, Result>): Promise<void>;
   /**
    * Calls `handler` for each job, `concurrency` at a time, and renews the lock while it runs. The job is accepted when the
-   * handler returns, and released with the error when it throws. To store a result, call `job.accept(result)` in the
-   * handler. Resolves when the worker is closed. Rejects if it cannot join, for example with UNKNOWN_TOPIC_OR_PARTITION.
+   * handler returns, and released with the error when it throws. With a serializer as `result`, the return value is
+   * stored. Resolves when the worker is closed. Rejects if it cannot join, for example with UNKNOWN_TOPIC_OR_PARTITION.
    */
   run(options: JobRunOptions<Key, Value>): Promise<void>;
   /** The legacy call style, in which options such as `concurrency` are passed to `relevo.queue`. */
   run(handler: JobHandler<Key, Value>, options?: QueueRunOptions<Key, Value>): Promise<void>;
   async run(
-    first: JobRunOptions<Key, Value> | JobHandler<Key, Value>,
+    first: AnyRunOptions<Key, Value> | JobHandler<Key, Value>,
     more: QueueRunOptions<Key, Value> = {},
   ): Promise<void> {
     const options = jobRunOptions(first, more);
@@ -163,7 +189,21 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     // `start` has already joined, leave and join again.
     if (this.#membership !== undefined) await (this.#leftToRejoin = this.#disconnect());
     this.#join();
-    const { tracing, ports } = this.#deps;
+    const { tracing, ports, queues } = this.#deps;
+    this.#context.result = options.result;
+    this.#context.reports = this.#reports = new JobReports(options, {
+      ...ports,
+      memberId: this.memberId,
+      isLastAttempt: (job) => this.#feed.isLastAttempt(job),
+      statusOf: (job, call) => queues.job(this.group, job, call),
+      onExhausted: (job) =>
+        this.#settingsWatch.exhausted(this.#settings, job, ports.clock.wallMs()),
+      onThrown: (error) => {
+        // `run` may have resolved already, so it cannot be relied on to tell of this error.
+        if (this.#isClosing) ports.logger.warn(error.message, { group: this.group });
+        else this.#fail(error);
+      },
+    });
     const handler: Handle<Key, Value> = withTimeout(
       options.handler,
       { timeoutMs: options.timeoutMs, timers: ports.timers, closed: this.#closed.promise },
@@ -306,6 +346,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#joined.resolve();
     this.#stopStarting.abort();
     await (this.#leftToRejoin ?? this.#disconnect());
+    if (this.#reports) await this.#reports.close(this.#deps.deadline?.passed);
     this.#watch.stop();
     this.#deps.onClosed(this.#failure);
     this.#closed.resolve();
@@ -323,19 +364,29 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       this.#feed.ended(held);
       return undefined;
     }
+    this.#context.reports?.started(held);
     let job: DeliveredJob<Key, Value> | undefined;
     try {
       job = new DeliveredJob(held, this.#context);
     } catch (error) {
       if (isSchemaPending(error)) return this.#hold(held, error.loading);
-      const reason = errorText(`the job cannot be deserialized: ${messageOf(error)}`);
-      this.#warn('a job was rejected', held, reason);
-      held.origin.acknowledge(held, { case: 'reject', value: { reason } });
-      this.#feed.ended(held);
+      this.#rejectUnreadable(held, error);
     }
     this.#deps.figures.recordsConsumed++;
     this.#deps.figures.bytesFetched += bytes;
     return job;
+  }
+
+  #rejectUnreadable(held: HeldJob, cause: unknown): void {
+    const message = `the job cannot be deserialized: ${messageOf(cause)}`;
+    const ending = rejection(new RelevoError('SERIALIZATION_FAILED', message, { cause }));
+    this.#warn('a job was rejected', held, errorText(message));
+    const context = { ...this.#context, key: UNREAD, value: UNREAD, decoderOf: undefined };
+    const job = new DeliveredJob<Key, Value>(held, context);
+    held.origin.acknowledge(held, ending.action, (failure) =>
+      context.reports?.ended(job, held, ending, failure),
+    );
+    this.#feed.ended(held);
   }
 
   /** Keeps a job's lock renewed while its schema loads. If loading fails, the whole worker closes with that error. */
@@ -376,26 +427,21 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       try {
         // Pass the job also as the handler's `{ signal, attempt }` argument. Its `signal` is a
         // getter, so no AbortController is created unless the handler uses it.
-        await handler(job, job);
+        const returned = await handler(job, job);
         if (held.isCancelled) continue;
         this.#watch.succeeded();
         // Skip the accept if the handler has acknowledged the job itself. If the lock was lost
         // instead, go on: the accept then fails, which reports the loss.
         if (held.ended !== undefined && !job.signal.aborted) continue;
-        held.origin.acknowledge(
-          held,
-          ACCEPT,
-          (failure) => this.#accepted(job, held, failure, options),
-          true,
-        );
+        this.#end(job, held, this.#successWith(returned), options);
       } catch (error) {
         if (held.isCancelled) continue;
-        const action: JobAction = isUnrecoverable(error)
-          ? { case: 'reject', value: { reason: errorText(error) } }
-          : { case: 'release', value: { delayMs: undefined, error: errorText(error) } };
-        held.origin.acknowledge(held, action, (failure) => {
-          if (failure === undefined) warnIfFailed(this.#deps.ports.logger, held, action);
-        });
+        const action: JobAction = {
+          case: 'release',
+          value: { delayMs: undefined, error: errorText(error) },
+        };
+        const ending = isUnrecoverable(error) ? rejection(error) : { action, given: error };
+        this.#end(job, held, ending, options);
         this.#watch.failed(held, error);
         if (options.onError === undefined)
           this.#warn('the handler of a job failed', held, error, this.#stacks.firstOf(error));
@@ -407,6 +453,36 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
         this.#feed.ended(held);
       }
     }
+  }
+
+  /** Returns how a job ends whose handler has returned this value. */
+  #successWith(returned: unknown): Ending {
+    const { result } = this.#context;
+    if (result === undefined) return ACCEPTED;
+    try {
+      return { action: acceptWith(returned, result), given: returned };
+    } catch (cause) {
+      // A retry would repeat the handler's work, and most likely fail in the same way.
+      const message = `the handler has succeeded, but its result was not stored: ${messageOf(cause)}`;
+      return rejection(new RelevoError('SERIALIZATION_FAILED', message, { cause }));
+    }
+  }
+
+  /** Acknowledges a job whose handler has returned or thrown, and passes the outcome on. */
+  #end(
+    job: Job<Key, Value>,
+    held: HeldJob,
+    ending: Ending,
+    options: QueueRunOptions<Key, Value>,
+  ): void {
+    const { action } = ending;
+    const isFirst = held.ended === undefined;
+    const done = (failure: JobFailure | undefined): void => {
+      if (action.case === 'accept') this.#accepted(job, held, failure, options);
+      else if (failure === undefined) warnIfFailed(this.#deps.ports.logger, held, action);
+      if (isFirst) this.#context.reports?.ended(job, held, ending, failure);
+    };
+    held.origin.acknowledge(held, action, done, action.case === 'accept');
   }
 
   #accepted(

@@ -5,6 +5,7 @@ import type { ListedState } from '@relevo/domain/queue-headers';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
+import type { Serializer } from '../serializers.ts';
 
 export interface DescribedQueue {
   readonly group: string;
@@ -148,6 +149,21 @@ export interface JobStatus extends JobReceipt {
 export interface JobWait extends AdminCallOptions {
   /** Called with the first status, and when state, attempts or progress have changed. Short-lived ones can be missed. */
   readonly onChange?: (status: JobStatus) => void;
+}
+
+/** The status of a job whose result was read with a serializer. */
+export interface ResultStatus<Result> extends Omit<JobStatus, 'result'> {
+  readonly result: Result | undefined;
+}
+
+export interface ResultLookup<Result> extends AdminCallOptions {
+  /** The serializer with which the job's result is read. */
+  readonly result: Serializer<never, Result>;
+}
+
+export interface ResultWait<Result> extends ResultLookup<Result> {
+  /** As in `JobWait`. */
+  readonly onChange?: (status: ResultStatus<Result>) => void;
 }
 
 export interface QueuePeek extends AdminCallOptions {

@@ -10,6 +10,7 @@ import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/secu
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
+  checkMethods,
   flag,
   invalid,
   list,
@@ -28,6 +29,7 @@ import type { Call, ListedGroups, ResetOffset } from '../groups-admin.ts';
 import { bufferOf } from './job.ts';
 import { TIMEOUT_MS, withRecords } from './job-records.ts';
 import type { RecordsDeps } from './job-records.ts';
+import { withResult } from './job-results.ts';
 import type {
   DescribedQueue,
   DescribedQueueSetting,
@@ -43,6 +45,9 @@ import type {
   QueuePeek,
   QueueRedrive,
   RedrivenJobs,
+  ResultLookup,
+  ResultStatus,
+  ResultWait,
   RetriedJob,
 } from './queues-admin-types.ts';
 import { redrive } from './redrive.ts';
@@ -143,20 +148,29 @@ export class QueuesAdmin {
     await this.#groups.delete(checkGroup(group), options);
   }
 
+  /** Returns a job's state, progress, and its result as the serializer `result` reads it. */
+  job<Result>(
+    group: string,
+    receipt: JobReceipt,
+    options: ResultLookup<Result>,
+  ): Promise<ResultStatus<Result>>;
   /**
    * Returns a job's state, progress and result. `receipt` is what `producer.send` returned for the job.
    * After a retry or a redrive, the status and its `offset` are those of the job's newest copy.
    */
+  job(group: string, receipt: JobReceipt, options?: AdminCallOptions): Promise<JobStatus>;
   async job(
     group: string,
     receipt: JobReceipt,
-    options: AdminCallOptions = {},
-  ): Promise<JobStatus> {
-    checkCall('call of queues.job', options);
+    options: Partial<ResultLookup<unknown>> = {},
+  ): Promise<ResultStatus<unknown>> {
+    checkCall('call of queues.job', options, { result: true });
+    checkMethods('result', options.result, ['deserialize']);
     const { topic, partition, offset } = checkedReceipt(receipt);
     const what = `looking up job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
     const request = { group, topic, partition, offset };
-    return statusOf(topic, partition, await this.#call(methods.getJob, request, what, options));
+    const status = await this.#call(methods.getJob, request, what, options);
+    return withResult(statusOf(topic, partition, status), options.result);
   }
 
   /**
@@ -220,13 +234,20 @@ export class QueuesAdmin {
     return this.#call(methods.listFailedJobs, { group, limit, skip }, what, options);
   }
 
+  /** Waits until the job is finished, and reads its result with the serializer `result`. */
+  waitForJob<Result>(
+    group: string,
+    receipt: JobReceipt,
+    options: ResultWait<Result>,
+  ): Promise<ResultStatus<Result>>;
   /** Polls until the job is `accepted`, `failed`, `cancelled` or `done`. Rejects with TIMED_OUT; the job stays in the queue then. */
+  waitForJob(group: string, receipt: JobReceipt, options?: JobWait): Promise<JobStatus>;
   async waitForJob(
     group: string,
     receipt: JobReceipt,
     { onChange, ...options }: JobWait = {},
   ): Promise<JobStatus> {
-    checkCall('call of queues.waitForJob', options);
+    checkCall('call of queues.waitForJob', options, { result: true });
     checkFunction('onChange', onChange);
     const { clock, timers, random } = this.#deps.ports;
     const { timeoutMs = TIMEOUT_MS, signal } = options;

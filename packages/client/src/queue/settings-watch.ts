@@ -1,5 +1,6 @@
 /** Warns when the stored settings of a queue are not what a worker's code implies, or do not fit its topics. */
 import type { Logger } from '@relevo/base/ports';
+import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { ORDER_WARNING } from '@relevo/domain/queue-headers';
 import type { JoinQueueResponse } from '@relevo/rpc/gen/client/queues';
 import type { WorkerSettings } from './queue-options.ts';
@@ -10,11 +11,15 @@ const WORKER_DEFAULTS: Readonly<Record<string, string>> = {
   'share.isolation.level': 'read_committed',
 };
 
+/** Attempts whose waits add up to less than this do not outlast a short outage. */
+const OUTAGE_MS = 10_000;
+
 export class SettingsWatch {
   readonly #logger: Logger;
   #stored: JoinQueueResponse['settings'] = [];
   #warnings: readonly string[] = [];
   #differences = '';
+  #hasWarnedOfBackoff = false;
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -30,6 +35,33 @@ export class SettingsWatch {
     for (const text of warnings)
       if (!this.#warnings.includes(text)) this.#logger.warn(text, { group, topics: [...topics] });
     this.#warnings = [...warnings];
+  }
+
+  /** Takes note of a job that has used up its attempts, and warns once if the queue's back-off lets that happen within seconds. */
+  exhausted(
+    { group, settings }: WorkerSettings,
+    { attempt, record }: HeldJob,
+    wallMs: number,
+  ): void {
+    if (this.#hasWarnedOfBackoff || attempt === 1) return;
+    const valueOf = (name: string): string | undefined =>
+      this.#stored.find((each) => each.name === name)?.value ?? settings.get(name);
+    const initialMs = Number(valueOf('share.retry.backoff.ms'));
+    const maxMs = Math.max(initialMs, Number(valueOf('share.retry.backoff.max.ms') ?? Infinity));
+    let waitedMs = 0;
+    for (let wait = 0; wait < attempt - 1; wait++)
+      waitedMs += Math.min(maxMs, initialMs * 2 ** wait);
+    // A worker that may not describe the settings can tell only from the age of the job.
+    if ((Number.isNaN(waitedMs) ? wallMs - record.timestampMs : waitedMs) >= OUTAGE_MS) return;
+    this.#hasWarnedOfBackoff = true;
+    this.#logger.warn(
+      "the queue's attempts run out within seconds, so a short outage fails its jobs for good",
+      {
+        group,
+        attempts: attempt,
+        do: 'pass a back-off to run, such as retry: { attempts: 8, initialMs: 1000, jitter: 0.5 }',
+      },
+    );
   }
 
   /** Logs how the stored settings differ from the worker's options, unless that is logged already. */

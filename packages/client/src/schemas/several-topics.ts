@@ -4,7 +4,7 @@ import type { Consumer, RecordStream } from '../consumer/consumer.ts';
 import type { GroupConsumer } from '../group/group-consumer.ts';
 import type { RunOptions } from '../group/run-options.ts';
 import type { Job } from '../queue/job.ts';
-import type { JobRunOptions, QueueRunOptions } from '../queue/queue-options.ts';
+import type { JobRunOptions, QueueRunOptions, ResultRunOptions } from '../queue/queue-options.ts';
 import type { Queue } from '../queue/queue.ts';
 import type { Topic, TopicKey, TopicValue } from './topic.ts';
 import type { TypedProcessorOptions } from './typed-options.ts';
@@ -53,12 +53,23 @@ export interface TopicsGroupConsumer<From extends Topic> extends GroupConsumer<
   run(options: Taking<RunOptions<unknown, unknown>, RecordOf<From>>): Promise<void>;
 }
 
+/** `Options` for the jobs of these topics. `onFailed` also gets jobs that have no key and value. */
+type TakingJobs<Options, From extends Topic> = {
+  [Name in keyof Options]: Name extends 'onFailed'
+    ? QueueRunOptions<TopicKey<From>, TopicValue<From>>['onFailed'] & {}
+    : CallbackTaking<Options[Name], JobOf<From>>;
+};
+
 export interface TopicsQueue<From extends Topic> extends Queue<TopicKey<From>, TopicValue<From>> {
   [Symbol.asyncIterator](): AsyncGenerator<JobOf<From>, void, undefined>;
-  run(options: Taking<JobRunOptions<unknown, unknown>, JobOf<From>>): Promise<void>;
+  run<Result>(
+    options: Pick<ResultRunOptions<unknown, unknown, Result>, 'result'> &
+      NoInfer<TakingJobs<ResultRunOptions<unknown, unknown, Result>, From>>,
+  ): Promise<void>;
+  run(options: TakingJobs<JobRunOptions<unknown, unknown>, From>): Promise<void>;
   run(
     handler: (job: JobOf<From>) => unknown,
-    options?: Taking<QueueRunOptions<unknown, unknown>, JobOf<From>>,
+    options?: TakingJobs<QueueRunOptions<unknown, unknown>, From>,
   ): Promise<void>;
 }
 

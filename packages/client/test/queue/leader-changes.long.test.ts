@@ -440,3 +440,37 @@ test(
     expect(await resume(scene, 'late', { canClaim: true })).toEqual(['INVALID_RECORD_STATE']);
   }),
 );
+
+test(
+  'a last attempt that a new leader takes back is not reported as failed',
+  queueScenario(async (scene) => {
+    const id = await gather(scene);
+    await scene.write(1);
+    const reports: string[] = [];
+    const run = async (name: string, workMs: number) => {
+      const worker = await scene.worker(name, { attempts: 1 });
+      void worker.queue.run({
+        handler: async (job) => {
+          reports.push(`${name} starts`);
+          await worker.sleep(workMs);
+          await job.reject('no');
+        },
+        onFailed: (_, error) => reports.push(`${name}: ${error.message}`),
+      });
+      return worker;
+    };
+    const first = await run('a', 60_000);
+    await scene.world.until('the job is started', () => reports.length > 0, 10_000);
+    scene.deafen(first);
+    for (const host of scene.cluster.hosts) scene.world.network.setBlocked('a', host, true);
+    await kill(scene, id);
+    await run('b', 1);
+    await scene.world.sleep(20_000);
+    for (const host of scene.cluster.hosts) {
+      scene.world.network.setBlocked('a', host, false);
+      scene.world.network.setBlocked(host, 'a', false);
+    }
+    await scene.world.sleep(60_000);
+    expect(reports).toEqual(['a starts', 'b starts', 'b: no']);
+  }, 3),
+);

@@ -19,7 +19,8 @@
  * discards the share partition if a write is refused (invariant S4).
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
+import type { Random } from '@relevo/base/ports';
+import { ABANDONED, JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
 import type { CallRefusal, Now } from '../shard.ts';
 import { whyInvalid, whyNotClaimable, whyNotHeld } from './acknowledgement-checks.ts';
 import { dropCancelled, endCancellation, markCancelled } from './cancelled-jobs.ts';
@@ -94,6 +95,7 @@ interface Failure {
 export class SharePartition {
   readonly jobs: UnfinishedJobs = new UnfinishedJobs();
   readonly #count: (outcome: JobOutcome, records: number) => void;
+  readonly #random: Pick<Random, 'float'>;
   #rules: ShareRules;
   #lastGrant = 0;
   #logStartOffset = 0;
@@ -112,8 +114,13 @@ export class SharePartition {
   #wasCut = false;
 
   /** Creates an empty share partition. To load stored state, fill `jobs.delayed` and then call `restore`. */
-  constructor(rules: ShareRules, count: (outcome: JobOutcome, records: number) => void) {
+  constructor(
+    rules: ShareRules,
+    count: (outcome: JobOutcome, records: number) => void,
+    random: Pick<Random, 'float'>,
+  ) {
     this.#rules = rules;
+    this.#random = random;
     this.#count = count;
   }
 
@@ -333,7 +340,7 @@ export class SharePartition {
   }
 
   releaseAll(member: string): void {
-    const error = 'the worker left or died before it acknowledged the job';
+    const error = ABANDONED.byWorker;
     for (const range of this.jobs.window.ranges.filter((each) => each.member === member)) {
       if (range.grant === 0) this.#fail(range, { type: 'abandoned', error });
       else this.#giveBack(range);
@@ -383,11 +390,7 @@ export class SharePartition {
       // A job without a member was acquired under the previous leader, which may never have sent
       // it. So release it without counting a delivery attempt.
       if (range.member === undefined) this.#giveBack(range);
-      else
-        this.#fail(range, {
-          type: 'abandoned',
-          error: 'the lock ran out before the worker acknowledged the job',
-        });
+      else this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
     }
   }
 
@@ -407,9 +410,16 @@ export class SharePartition {
       case 'gap':
         return this.#finish(range);
       case 'release': {
-        const delayMs = Math.ceil(action.delayMs ?? backoffAfter(range.deliveryCount, this.#rules));
-        const dueMs = delayMs > 0 ? now.wallMs + delayMs : undefined;
-        return this.#fail(range, { type: 'released', error: action.error, dueMs, delayMs });
+        const fullMs = action.delayMs ?? backoffAfter(range.deliveryCount, this.#rules);
+        const spreadMs =
+          action.delayMs === undefined ? fullMs * (this.#rules.backoffJitter ?? 0) : 0;
+        // Jobs that are released together must not come back together, so each gets its own delay.
+        for (const part of spreadMs > 0 ? offsetsOf(range).map(only) : [range]) {
+          const delayMs = Math.ceil(fullMs - (spreadMs > 0 ? spreadMs * this.#random.float() : 0));
+          const dueMs = delayMs > 0 ? now.wallMs + delayMs : undefined;
+          this.#fail(part, { type: 'released', error: action.error, dueMs, delayMs });
+        }
+        return;
       }
       case 'reject':
         return this.#fail(range, { type: 'rejected', error: action.reason });

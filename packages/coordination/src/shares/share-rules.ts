@@ -7,6 +7,8 @@ export interface ShareRules {
   /** The delay before a failed job's first retry, or 0 for none. It doubles with each further attempt. */
   readonly backoffMs: number;
   readonly backoffMaxMs: number;
+  /** The part of each retry delay, 0 to 1, that may be left out at random. Default: 0. */
+  readonly backoffJitter?: number;
   readonly isOrderedByKey: boolean;
   readonly hasDeadLetters: boolean;
 }

@@ -29,7 +29,7 @@ function newLeader(): SharePartition {
   }));
   const window = { startOffset: 0, endOffset: 5, ranges };
   const claimants = [{ memberId: 'a', sinceEpoch: 3 }];
-  const core = new SharePartition(RULES, () => undefined);
+  const core = new SharePartition(RULES, () => undefined, { float: () => 0.5 });
   core.restore(
     { window, claimants, cancelled: [3], stateEpoch: 1, pageCount: 0 },
     { logEndOffset: 20_000, graceMs: 3000 },

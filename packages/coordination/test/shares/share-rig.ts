@@ -74,7 +74,7 @@ export class ShareRig {
     const state = defined(this.call('open', { ...writer, startOffset: 0 }).state, 'the state');
     this.#writer = { ...writer, stateEpoch: state.stateEpoch };
     this.#sequence = 0;
-    this.core = new SharePartition(this.#rules, () => undefined);
+    this.core = new SharePartition(this.#rules, () => undefined, { float: () => 0.5 });
     for (const page of this.call('pages', { ...this.#writer, fromPage: 0 }))
       this.core.jobs.delayed.load(page);
     this.core.restore(state, { logEndOffset: this.#log.nextOffset, graceMs: 0 }, this.now);

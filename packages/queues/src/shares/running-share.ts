@@ -128,8 +128,10 @@ export class RunningShare {
     this.#onClosed = onClosed;
     this.#usedMs = deps.clock.monotonicMs();
     this.#settings = deps.settingsOf(group);
-    const core = new SharePartition(rulesOf(this.#settings), (outcome, records) =>
-      deps.shareMetrics.count(outcome, records),
+    const core = new SharePartition(
+      rulesOf(this.#settings),
+      (outcome, records) => deps.shareMetrics.count(outcome, records),
+      deps.random,
     );
     this.#core = core;
     this.#store = new StateStore(id, core.jobs, deps, {
@@ -291,6 +293,10 @@ export class RunningShare {
     const needsWrite =
       this.#settings.ordering === 'key' || acknowledgements.some(({ type }) => type !== 'renew');
     if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
+    // A worker that ends a cancelled job must hear of that before the outcome, or it would report the job as failed.
+    for (const { type, firstOffset } of acknowledgements)
+      if ((type === 'release' || type === 'reject') && jobs.isCancelled(firstOffset))
+        this.#tellCancelled([firstOffset]);
     const refusal = this.#store.isFull
       ? STORE_FULL
       : this.#core.acknowledge(member, acknowledgements, nowOf(this.#deps));

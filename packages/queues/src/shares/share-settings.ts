@@ -10,6 +10,7 @@ export const rulesOf = (settings: ShareSettings): ShareRules => ({
   locksMax: settings.partitionMaxRecordLocks,
   backoffMs: settings.retryBackoffMs,
   backoffMaxMs: settings.retryBackoffMaxMs,
+  backoffJitter: settings.retryBackoffJitter,
   isOrderedByKey: settings.ordering === 'key',
   hasDeadLetters: settings.deadLetterTopic !== '',
 });
