@@ -14,6 +14,11 @@ await serveLoad({
     queue = new Queue(name, { connection }).on('error', () => undefined);
   },
   add: (_, text) => queue.add('job', text, { removeOnComplete: true }),
+  addWithIds(_, jobs) {
+    const all = jobs.map(({ id, text }) => ({ name: 'job', data: text, opts: { jobId: id } }));
+    return all.length === 1 ? queue.add('job', all[0].data, all[0].opts) : queue.addBulk(all);
+  },
+  count: () => queue.count(),
   work(name, concurrency, onDone) {
     const worker = new Worker(name, async () => undefined, { connection, concurrency });
     worker.on('completed', (job) => onDone(job.data));

@@ -1,8 +1,8 @@
-/** The servers that queue-peers.ts compares, each with the program that makes its load. */
+/** The servers that queue-peers.ts and record-ids.ts compare, each with the program that makes its load. */
 import { copyFileSync, existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fromConda, fromNpm, installed } from '../../interop/install.ts';
-import { TestCluster } from '../../lib/cluster.ts';
+import { TestCluster, processCost } from '../../lib/cluster.ts';
 import type { LineProcess } from '../../lib/line-process.ts';
 import { freePorts } from '../../lib/ports.ts';
 import { startDaemon } from '../../lib/servers/daemon.ts';
@@ -12,12 +12,17 @@ import { until } from '../../lib/wait.ts';
 export interface QueueServers {
   /** Arguments of node for the load. */
   readonly load: readonly string[];
+  /** The CPU time of all servers since their start. */
+  cpuMs(): number;
   /** SIGKILL for all servers at once. */
   kill(): Promise<unknown>;
   restart(): Promise<unknown>;
   /** Stores the CPU profiles of the servers and of `load` since the last call, under the name `step`. */
   profile?(step: string, load: LineProcess): Promise<void>;
 }
+
+const cpuMsOf = (pids: readonly (number | undefined)[]): number =>
+  pids.reduce((sum: number, pid) => sum + (pid === undefined ? NaN : processCost(pid).cpuMs), 0);
 
 const program = (name: string): string => join(import.meta.dirname, `${name}.mjs`);
 
@@ -61,6 +66,7 @@ export async function startRelevo(
         rmSync(file);
       }
     },
+    cpuMs: () => cpuMsOf(cluster.brokers.map(({ pid }) => pid)),
     kill: () => Promise.all(cluster.brokers.map((broker) => broker.kill())),
     restart: () => {
       for (const broker of cluster.brokers) broker.start();
@@ -79,6 +85,7 @@ export async function startRedis(directory: string, ...settings: string[]): Prom
   const server = await startDaemon([...redis.command, ...options, ...settings], 'Ready to accept');
   return {
     load: [...installedLoad('bullmq', 'bullmq@6', 'ioredis@5'), port],
+    cpuMs: () => cpuMsOf([server.pid()]),
     kill: () => server.kill(),
     restart: () => server.start(),
   };
@@ -89,6 +96,7 @@ export async function startNats(): Promise<QueueServers> {
   const urls = ports.map((port) => `nats://127.0.0.1:${port}`);
   return {
     load: [...installedLoad('nats', 'nats@2'), urls.join(',')],
+    cpuMs: () => cpuMsOf(daemons.map((daemon) => daemon.pid())),
     kill: () => Promise.all(daemons.map((daemon) => daemon.kill())),
     restart: () => Promise.all(daemons.map((daemon) => daemon.start())),
   };
