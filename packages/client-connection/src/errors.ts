@@ -2,7 +2,7 @@
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { Truncation } from './topic-partition.ts';
+import type { Receipt, Truncation } from './topic-partition.ts';
 
 /** Error codes of the SDK itself. */
 export type OwnErrorCode =
@@ -42,6 +42,8 @@ export interface RelevoErrorMore extends ErrorOptions {
   readonly truncation?: Truncation;
   /** Whether the error is about a job that was cancelled. Default: false. */
   readonly isCancelled?: boolean;
+  /** Only for an array of records. */
+  readonly receipts?: readonly (Receipt | undefined)[];
 }
 
 export class RelevoError extends Error {
@@ -56,6 +58,11 @@ export class RelevoError extends Error {
   readonly truncation: Truncation | undefined;
   /** True if the error is about a job that was cancelled. A job that has only lost its lock has the same code. */
   readonly isCancelled: boolean;
+  /**
+   * Only if some records of an array in `send` have failed: the receipt of each record at its index,
+   * and undefined for those that have failed. It is not enumerable, so that logs do not print it.
+   */
+  declare readonly receipts?: readonly (Receipt | undefined)[];
 
   constructor(code: RelevoErrorCode, message: string, more: RelevoErrorMore = {}) {
     super(message, more);
@@ -63,6 +70,7 @@ export class RelevoError extends Error {
     this.outcomeUnknown = more.outcomeUnknown ?? false;
     this.truncation = more.truncation;
     this.isCancelled = more.isCancelled ?? false;
+    if (more.receipts) Object.defineProperty(this, 'receipts', { value: more.receipts });
   }
 
   /** Whether retrying later may help. */

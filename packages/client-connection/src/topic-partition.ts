@@ -10,3 +10,24 @@ export interface Truncation extends TopicPartition {
   /** From this offset on, the log has different records, or none yet. */
   readonly divergence: number;
 }
+
+/** Where a record was written. */
+export interface Receipt {
+  readonly topic: string;
+  readonly partition: number;
+  /** It is -1 with acks "none", or if a retry was a duplicate whose offset the broker no longer knows. */
+  readonly offset: number;
+  /** The epoch of the leader that wrote the record. */
+  readonly leaderEpoch: number;
+  /** Ms since 1970 UTC, as stored in the log. */
+  readonly timestamp: number;
+  /** Brokers that had the record on disk (fsynced) when it was acknowledged. */
+  readonly syncedOn: readonly number[];
+  /**
+   * Identifies the record for `admin.verifyReceipts` and `relevo verify receipt`. Only with the option `receiptTokens`, and if
+   * the offset is known.
+   */
+  readonly token?: string;
+  /** Only for a record with an `id`: whether another send has written it, so that this one wrote nothing. */
+  readonly isRepeat?: boolean;
+}

@@ -1,3 +1,4 @@
+import type { Receipt } from '@relevo/client-connection/topic-partition';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
@@ -49,26 +50,7 @@ export interface ProducerRecord<Key, Value> {
   readonly id?: string | number | bigint;
 }
 
-/** Where a record was written. */
-export interface Receipt {
-  readonly topic: string;
-  readonly partition: number;
-  /** It is -1 with acks "none", or if a retry was a duplicate whose offset the broker no longer knows. */
-  readonly offset: number;
-  /** The epoch of the leader that wrote the record. */
-  readonly leaderEpoch: number;
-  /** Ms since 1970 UTC, as stored in the log. */
-  readonly timestamp: number;
-  /** Brokers that had the record on disk (fsynced) when it was acknowledged. */
-  readonly syncedOn: readonly number[];
-  /**
-   * Identifies the record for `admin.verifyReceipts` and `relevo verify receipt`. Only with the option `receiptTokens`, and if
-   * the offset is known.
-   */
-  readonly token?: string;
-  /** Only for a record with an `id`: whether another send has written it, so that this one wrote nothing. */
-  readonly isRepeat?: boolean;
-}
+export type { Receipt };
 
 /** The outcome of a batch of enqueued records. */
 export type Delivery =

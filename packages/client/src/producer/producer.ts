@@ -87,7 +87,8 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    *
    * An array of records resolves to their receipts, in the same order. If one of them is invalid, too large or for a
    * partition that does not exist, or if the partitioner fails, none is sent. If some are not acknowledged, because their
-   * topic does not exist or a broker refuses them, the call rejects after each has an outcome; the others are written.
+   * topic does not exist or a broker refuses them, the call rejects after each has an outcome; the others are written,
+   * and the error has their `receipts`.
    *
    * Aborting `signal` ends the wait. A record that is already in a batch may still be written.
    */

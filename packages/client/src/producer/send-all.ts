@@ -45,7 +45,8 @@ function commonError(outcomes: readonly Outcome[]): RelevoError {
   const outcomeUnknown =
     errors.length < outcomes.length || errors.some((error) => error.outcomeUnknown);
   const message = `${errors.length} of ${outcomes.length} records were not acknowledged: ${first.message}`;
-  return new RelevoError(first.code, message, { cause: first, outcomeUnknown });
+  const receipts = outcomes.map((outcome) => (isReceipt(outcome) ? outcome : undefined));
+  return new RelevoError(first.code, message, { cause: first, outcomeUnknown, receipts });
 }
 
 /** Prepares all records before the first is sent, so that an invalid one does not leave half of them written. */
