@@ -361,7 +361,6 @@ export class Accumulator {
     checkedRecord(record, undefined, this.#settings.maxRecordBytes);
     const endMs = deadlineMs ?? this.#newDeadlineMs();
     (this.#idWriters.get(writer) ?? this.#newIdWriter(writer)).add(record, handle, endMs);
-    this.#countUnbatched(writer, record);
     this.#expireAt(endMs);
   }
 
@@ -382,6 +381,7 @@ export class Accumulator {
       ...this.#context,
       connections: this.#deps.connections,
       busyPartitions: () => this.#idWriters.size,
+      onAdded: (bytes) => this.#topics.get(writer.topic)?.sticky.sealed(writer.partition, bytes),
       onEmpty: () => this.#idWriters.delete(writer),
     });
     this.#idWriters.set(writer, idWriter);

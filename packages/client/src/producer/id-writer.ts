@@ -11,6 +11,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { Fifo } from '@relevo/base/fifo';
 import { RpcError } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import { nextTurn } from '@relevo/base/sleep';
 import { SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
@@ -28,6 +29,8 @@ import type { UnsentRecords } from './producer-options.ts';
 
 /** The estimated memory of a queued record, without its key, value and headers. */
 const ENTRY_BYTES = 1024;
+/** The partitions share this limit for records in flight. With far more, calls would time out and be repeated. */
+const IN_FLIGHT_MAX = 2_000;
 const ROUND_BYTES_MAX = 1024 * 1024;
 /** A broker gets this part of the request timeout, so that its reason for giving up arrives in time. */
 const BROKER_TIMEOUT_SHARE = 0.8;
@@ -68,6 +71,8 @@ interface IdWriterContext extends WriterContext {
   readonly connections: Connections;
   /** The number of the producer's partitions that have unsettled records with ids. */
   busyPartitions(): number;
+  /** Counts added records like a batch, so that records without a key change their partition. */
+  onAdded(bytes: number): void;
   /** Called when the last record has left. The writer must not be used again. */
   onEmpty(): void;
 }
@@ -83,6 +88,8 @@ export class IdWriter {
   readonly #writer: PartitionWriter;
   readonly #context: IdWriterContext;
   readonly #emptied = new AbortController();
+  /** The records that `onAdded` has not counted yet. */
+  #added = { count: 0, bytes: 0 };
   #lastError: RelevoError | undefined;
   #writtenMs = -Infinity;
   #state: 'idle' | 'waitsForBatches' | 'sending' = 'idle';
@@ -160,6 +167,7 @@ export class IdWriter {
     else this.#enqueue(entry);
     handle?.share?.add(entry, bytes);
     this.#context.space.add(this.#writer.idUsage, bytes);
+    this.#countAdded(bytes - ENTRY_BYTES);
   }
 
   /** Fails the records that are past their deadline; returns the next deadline. */
@@ -185,6 +193,20 @@ export class IdWriter {
         this.#fail(entry, error(entry.attempts > 0));
     this.#releaseHeld();
   }
+
+  /** Keeps the records of one turn in one partition until they fill a round, because each round has a high fixed cost. */
+  #countAdded(bytes: number): void {
+    const added = this.#added;
+    if (added.count++ === 0) this.#context.ports.timers.soon(this.#reportAdded);
+    added.bytes += bytes;
+    if (added.count === SEND_ONCE_RECORDS_MAX || added.bytes >= ROUND_BYTES_MAX)
+      this.#reportAdded();
+  }
+
+  readonly #reportAdded = (): void => {
+    if (this.#added.count > 0) this.#context.onAdded(this.#added.bytes);
+    this.#added = { count: 0, bytes: 0 };
+  };
 
   #orderOf(hash: number): KeyOrder {
     const order = this.#keys.get(hash) ?? { hash, sending: 0, held: new Fifo() };
@@ -230,15 +252,18 @@ export class IdWriter {
       this.#state = 'sending';
       await this.#send(round);
       this.#releaseHeld();
+      // Senders who have just got their receipts often send again at once. They share the next round.
+      if (this.#queue.size > 0) await nextTurn(this.#context.ports.timers);
     }
     this.#state = 'idle';
   }
 
   #nextRound(): Entry[] {
     const round: Entry[] = [];
-    // The partitions share the limit of one call. With thousands of ids in flight, the calls would
-    // time out, and their retries would add to the brokers' work.
-    const lengthMax = Math.max(1, SEND_ONCE_RECORDS_MAX / this.#context.busyPartitions());
+    const lengthMax = Math.min(
+      SEND_ONCE_RECORDS_MAX,
+      Math.max(1, IN_FLIGHT_MAX / this.#context.busyPartitions()),
+    );
     let bytes = 0;
     for (let entry = this.#queue.peek(); entry !== undefined; entry = this.#queue.peek()) {
       bytes += entry.bytes;
@@ -308,11 +333,12 @@ export class IdWriter {
     const tookMs = this.#writtenMs - entry.deadlineMs + settings.deliveryTimeoutMs;
     figures.acknowledged(1, entry.bytes - ENTRY_BYTES, tookMs);
     const { partition, offset, leaderEpoch, timestampMs: timestamp, syncedOn, token } = receipt;
-    const common = { topic, partition, leaderEpoch, syncedOn, isRepeat };
     this.#remove(entry);
-    if (entry.handle)
-      entry.handle.resolve({ ...common, offset, timestamp, ...(token && { token }) });
-    else {
+    if (entry.handle) {
+      const written = { topic, partition, leaderEpoch, syncedOn, isRepeat, offset, timestamp };
+      entry.handle.resolve(token ? { ...written, token } : written);
+    } else {
+      const common = { topic, partition, leaderEpoch, syncedOn, isRepeat };
       const tokens = token === undefined ? {} : { tokens: [token] };
       deliver({ ...common, ...tokens, baseOffset: offset, recordCount: 1, error: undefined });
     }
