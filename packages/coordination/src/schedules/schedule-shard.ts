@@ -77,7 +77,13 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
   readonly #noticeMs = new Map<string, number>();
   /** For each schedule whose last attempt to write has failed, or that waits for the clock: the problem. */
   readonly #errors = new Map<string, string>();
-  readonly #table = new Table<StoredSchedule>('schedule', (key, row) => row ?? this.#reset(key));
+  /** The number of schedules of each topic that has any, by its id. */
+  readonly #counts = new Map<string, number>();
+  readonly #table = new Table<StoredSchedule>('schedule', (key, row, before) => {
+    if (before !== undefined) this.#count(before.topicId, -1);
+    if (row === undefined) this.#reset(key);
+    else this.#count(row.topicId, 1);
+  });
   #sweepMs = 0;
 
   constructor(deps: ScheduleShardDeps) {
@@ -150,16 +156,22 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
       throw new ApiError('POLICY_VIOLATION', message);
     }
     this.#reset(key);
-    this.#sweepMs = now.monotonicMs;
+    // A sweep visits every schedule, so it comes early only for a tick.
+    this.#sweepMs = Math.min(this.#sweepMs, now.monotonicMs + dueMs(row) - now.wallMs);
     return [dueMs(row), this.#table.write(key, row)];
   }
 
   #checkRoom(topicId: string): void {
-    const all = [...this.#table.rows.values()];
-    const inTopic = all.filter((row) => row.topicId === topicId);
-    if (all.length < SCHEDULES_MAX && inTopic.length < PER_TOPIC_MAX) return;
+    const inTopic = this.#counts.get(topicId) ?? 0;
+    if (this.#table.rows.size < SCHEDULES_MAX && inTopic < PER_TOPIC_MAX) return;
     const message = `a topic can have ${PER_TOPIC_MAX} schedules, and a cluster ${SCHEDULES_MAX}: remove those that you no longer need`;
     throw new ApiError('POLICY_VIOLATION', message);
+  }
+
+  #count(topicId: string, change: number): void {
+    const count = (this.#counts.get(topicId) ?? 0) + change;
+    if (count === 0) this.#counts.delete(topicId);
+    else this.#counts.set(topicId, count);
   }
 
   #due(row: StoredSchedule, { wallMs, monotonicMs }: Now): Result {

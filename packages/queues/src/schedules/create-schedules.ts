@@ -6,6 +6,7 @@ import { checkAllowed, refusalByState } from '@relevo/controller/topic-state';
 import type { ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
 import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
 import type { ScheduleShardDeps } from '@relevo/coordination/schedules/schedule-shard';
+import type { NextTime } from '@relevo/coordination/schedules/stored-schedule';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { Component } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -61,7 +62,7 @@ export function createSchedules(
 }
 
 const rulesOf = ({ image, access }: Deps): ScheduleShardDeps => ({
-  nextTime,
+  nextTime: rememberingLast(nextTime),
   isStored: (topicId) => image().storedTopics.has(uuid(topicId)),
   checkChangeable: (topicId) => checkAllowed(image(), topicId, 'append', 'change its schedules'),
   topicProblem: (topicId) =>
@@ -77,3 +78,13 @@ const rulesOf = ({ image, access }: Deps): ScheduleShardDeps => ({
       : `its owner "${owner.user}" lacks the right "write" on topic "${topic}": grant it, or declare the schedule again with a login that has it`;
   },
 });
+
+/** Schedules that are due together mostly have the same cron expression, whose next time is slow to compute. */
+function rememberingLast(compute: NextTime): NextTime {
+  let last = { question: '', nextMs: 0 };
+  return (timing, afterMs) => {
+    const question = `${timing.everyMs} ${timing.timeZone} ${afterMs} ${timing.cron}`;
+    if (question !== last.question) last = { question, nextMs: compute(timing, afterMs) };
+    return last.nextMs;
+  };
+}

@@ -40,8 +40,11 @@ import type { KeyedSends, PlanStore } from '@relevo/services/relay/keyed-sends';
 import type { Relay } from '@relevo/services/relay/relay';
 import { isTick, tickRecord } from './tick-record.ts';
 
-/** How many ticks are written at once. One topic gets only a few of the slots, so a slow one delays no other. */
-const [WRITES_MAX, WRITES_PER_TOPIC_MAX] = [128, 16];
+/**
+ * How many ticks are written at once, and so can share calls and fsyncs. One topic gets only an
+ * eighth of the slots, so a slow one delays no other.
+ */
+const [WRITES_MAX, WRITES_PER_TOPIC_MAX] = [1024, 128];
 /** The pause after a retriable error, and after a refusal that only a user can mend. */
 const [RETRY_MS, REFUSED_RETRY_MS] = [500, 5_000];
 const PROBLEM_LENGTH_MAX = 500;
