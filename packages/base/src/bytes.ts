@@ -17,6 +17,22 @@ export const utf8EncodeInto = (
   into: Uint8Array,
 ): { readonly read: number; readonly written: number } => encoder.encodeInto(text, into);
 
+const SLAB_BYTES = 64 * 1024;
+let slab = new Uint8Array(0);
+
+/**
+ * Like `utf8Encode`, but several times faster for a short text, because many results share a buffer.
+ * Use it only for bytes that are soon copied: a result that is kept holds that whole buffer in memory.
+ */
+export function utf8EncodeShared(text: string): Uint8Array {
+  const bytesMax = 3 * text.length;
+  if (bytesMax > SLAB_BYTES / 8) return encoder.encode(text);
+  if (bytesMax > slab.length) slab = new Uint8Array(SLAB_BYTES);
+  const bytes = slab.subarray(0, encoder.encodeInto(text, slab).written);
+  slab = slab.subarray(bytes.length);
+  return bytes;
+}
+
 const TWO_32 = 2 ** 32;
 
 /** Size of a text in UTF-8. */

@@ -47,6 +47,8 @@ export type HashName = 'sha256' | 'sha512';
 /** The cryptographic functions that authentication needs. Text is hashed as UTF-8. */
 export interface Cryptography {
   readonly hash: (name: HashName, bytes: Uint8Array) => Uint8Array;
+  /** The SHA-256 hash in base64. For small inputs it costs far less than `hash`, because it allocates no buffer. */
+  readonly sha256Base64: (data: Uint8Array | string) => string;
   readonly hmac: (name: HashName, key: Uint8Array, text: string) => Uint8Array;
   /** Derives a key with the length of one hash. It takes milliseconds, and runs off the event loop. */
   readonly pbkdf2: (

@@ -176,8 +176,10 @@ export class PartitionProducer<
     this.#nextSequence = nextSequence;
   }
 
-  add(batch: Batch): Pending<Batch, Answer> {
+  /** Queues a batch. `isInDoubt` says that the caller has sent it before, with the numbers that it will get here. */
+  add(batch: Batch, isInDoubt = false): Pending<Batch, Answer> {
     const pending = newPending<Batch, Answer>(batch);
+    pending.isInDoubt = isInDoubt;
     this.#queue.push(pending);
     return pending;
   }

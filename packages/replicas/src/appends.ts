@@ -410,11 +410,16 @@ export class Appends {
     partition: Partition,
     batch: Uint8Array,
     header: BatchHeader,
-    { acks, origin, guard, maxBytes, baseOffset: wanted, producerKind = 'sdk' }: AppendOptions,
+    options: AppendOptions,
     deadlineMs: number,
     done: Done,
   ): void {
+    const { acks, origin, guard, maxBytes, baseOffset: wanted, producerKind = 'sdk' } = options;
     const { log } = partition;
+    if (options.isWithdrawn?.() === true) {
+      const message = `${partition.name}: the batch must follow an earlier one, which was refused`;
+      throw new ApiError('OUT_OF_ORDER_SEQUENCE_NUMBER', message);
+    }
     if (wanted !== undefined && log.logEndOffset !== wanted) {
       const message = `${partition.name} ends at offset ${log.logEndOffset}, not at ${wanted}: an earlier batch is missing`;
       throw new ApiError('OUT_OF_ORDER_SEQUENCE_NUMBER', message);

@@ -127,6 +127,8 @@ export interface AppendOptions {
    */
   readonly guard?: VerificationGuard | undefined;
   readonly check?: RecordCheck | undefined;
+  /** Asked right before the append, which may come turns after the call. If it returns true, the batch is refused. */
+  readonly isWithdrawn?: (() => boolean) | undefined;
 }
 
 export type RecordSource = Pick<

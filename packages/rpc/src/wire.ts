@@ -20,6 +20,8 @@ const TWO_32 = 2 ** 32;
 const TWO_35 = 2 ** 35;
 const VARINT_BYTES_MAX = 10;
 
+/** For strings of at least this length, the native UTF-8 encoder is faster than a JavaScript loop. */
+const NATIVE_TEXT_FROM = 64;
 const textEncoder = new TextEncoder();
 // Reject malformed UTF-8, and keep a byte order mark as a normal character.
 const textDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -199,7 +201,7 @@ export class Encoder {
     const size = this.#takeSize();
     this.varint(size);
     const at = this.#at;
-    if (size === text.length) {
+    if (size === text.length && size < NATIVE_TEXT_FROM) {
       for (let i = 0; i < size; i++) this.#bytes[at + i] = text.charCodeAt(i);
     } else {
       textEncoder.encodeInto(text, this.#bytes.subarray(at, at + size));

@@ -256,7 +256,7 @@
   edits:
     - file: services/src/relay/record-ids.ts
       right: |-
-        turns.set(orderKey, turn);
+        order.turn = turn;
       wrong: ''
   caughtBy: { scenario: record-ids, seed: 1 }
   says: reordered
@@ -278,6 +278,6 @@
       right: |-
         if (!isOwn) batches = batchesOf(topic, records, plan);
       wrong: |-
-        if (!isOwn) batches = batchesOf(topic, records, { ...plan, details });
+        if (!isOwn) batches = batchesOf(topic, records, { ...plan, details: request.details });
   caughtBy: { scenario: record-ids, seed: 1 }
   says: H1

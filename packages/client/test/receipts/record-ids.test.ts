@@ -1,6 +1,7 @@
 /** Records with ids, against real nodes in the simulator. */
 import { expect, test } from 'vitest';
 import { ERRORS } from '@relevo/base/errors';
+import type { Receipt } from '@relevo/client';
 import { ProduceService, recordWithId, sendOnceRequest } from '@relevo/rpc/gen/client/produce';
 import { upTo } from '../group/group-world.ts';
 import { VERIFIED, scenario, topic } from './receipt-world.ts';
@@ -134,5 +135,85 @@ test(
     });
     await freeze(false);
     expect(await client.producer().send(record)).toMatchObject({ offset: 0, isRepeat: false });
+  }),
+);
+
+test(
+  'the error of an array with a conflict has the receipts of the others, also on a repeat',
+  scenario(async ({ client }) => {
+    const producer = client.producer();
+    await producer.send({ ...record, id: 1, value: 'other' });
+    for (const isRepeat of [false, true]) {
+      const error = await failure(producer.send(upTo(3).map((id) => ({ ...record, id }))));
+      expect(error.code).toBe('DUPLICATE_RESOURCE');
+      expect(error.receipts).toMatchObject([
+        { offset: 1, isRepeat },
+        undefined,
+        { offset: 2, isRepeat },
+      ]);
+      expect(JSON.stringify(error)).not.toContain('offset');
+    }
+  }),
+);
+
+test(
+  "ids with one key do not wait for each other's replication, nor for a conflict among them",
+  scenario(async ({ client, world }) => {
+    const producer = client.producer();
+    await producer.send({ ...record, id: 7, value: 'other' });
+    const startMs = world.nowMs;
+    const error = await failure(producer.send(upTo(1000).map((id) => ({ ...record, id }))));
+    expect(world.nowMs - startMs).toBeLessThan(200);
+    const receipts: (Receipt | undefined)[] = error.receipts;
+    expect(receipts.flatMap((one) => one?.offset ?? [])).toEqual(upTo(1000).slice(1));
+  }),
+);
+
+test(
+  'a record that the leader refuses leaves the others of its key in order',
+  scenario(
+    async ({ client }) => {
+      const records = upTo(5).map((id) => ({ ...record, id, ...(id === 2 && { timestamp: 1 }) }));
+      const { code, receipts } = await failure(client.producer().send(records));
+      expect(code).toBe('INVALID_TIMESTAMP');
+      expect(receipts.map((one?: Receipt) => one?.offset)).toEqual([0, 1, undefined, 2, 3]);
+    },
+    { 'message.timestamp.before.max.ms': '3600000' },
+  ),
+);
+
+test(
+  'ids without a key that are sent in one turn stay in one partition until they fill a call',
+  scenario(async ({ client, admin, world }) => {
+    await admin.createTopic({ topic: 'wide', partitions: 20 });
+    const producer = client.producer({ batchBytes: 1024 });
+    const partitions: number[] = [];
+    for (const turn of upTo(6)) {
+      const records = upTo(100).map((n) => ({ topic: 'wide', id: `${turn}/${n}`, value: 'v' }));
+      const receipts = await producer.send(records);
+      // The first array waits for the topic's metadata.
+      if (turn > 0) partitions.push(...new Set(receipts.map(({ partition }) => partition)));
+      await world.sleep(150);
+    }
+    expect(partitions).toHaveLength(5);
+    expect(new Set(partitions).size).toBeGreaterThan(1);
+  }),
+);
+
+test(
+  'the ticks of 1,000 schedules of one topic are written together',
+  scenario(async ({ client, admin, world }) => {
+    const producer = client.producer();
+    const declare = (n: number) => producer.schedule({ topic }, { name: `s${n}`, everyMs: 20_000 });
+    const end = async () => (await admin.listOffsets({ topic }))[0]?.offset;
+    await declare(0);
+    while ((await end()) === 0) await world.sleep(100);
+    await Promise.all(upTo(1000).map(declare));
+    await expect(declare(1000)).rejects.toThrow('a topic can have 1000 schedules');
+    await world.sleep(15_000);
+    while ((await end()) === 1) await world.sleep(20);
+    const startMs = world.nowMs;
+    while ((await end()) !== 1001) await world.sleep(5);
+    expect(world.nowMs - startMs).toBeLessThan(150);
   }),
 );

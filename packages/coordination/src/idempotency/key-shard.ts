@@ -2,7 +2,7 @@
  * Stores a string for each idempotency key, which expires if it is not changed within the retention
  * time. When full, it refuses new keys, because evicting an old key would allow a duplicate write.
  */
-import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { utf8Decode, utf8Encode, utf8EncodeShared } from '@relevo/base/bytes';
 import { FutureDates, isFutureDate } from '@relevo/base/future-dates';
 import type { StateSizes } from '@relevo/base/state-budgets';
 import { expiryMsOf, NOTHING } from '../shard.ts';
@@ -24,7 +24,10 @@ const ENTRY_BYTES = 200;
 
 export interface KeyCalls {
   /** Compare-and-swap: stores `value` if the key is new or its value is `expected`. Returns the resulting value. */
-  swap: [{ readonly key: string; readonly expected?: string; readonly value: string }, string];
+  swap: [
+    { readonly key: string; readonly expected?: string | undefined; readonly value: string },
+    string,
+  ];
   /** Returns the key's value, or an empty string if it is unknown. The call needs metadata.version 14. */
   get: [{ readonly key: string }, string];
 }
@@ -62,7 +65,7 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
         replies: [{ to, outcome: { refusal: { code: 'THROTTLED', message } } }],
       };
     }
-    const records = [{ key: utf8Encode(key), value: utf8Encode(value) }];
+    const records = [{ key: utf8EncodeShared(key), value: utf8EncodeShared(value) }];
     return { records, replies: [{ to, outcome: { response: value } }], notices: [] };
   }
 

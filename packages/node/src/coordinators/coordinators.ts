@@ -203,6 +203,28 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     });
   }
 
+  /** Like `callHere` for each request, but with one promise for all. A refused call has the result undefined. */
+  callAllHere<Kind extends keyof Calls>(
+    kind: Kind,
+    requests: readonly Calls[Kind][0][],
+    keyOf: (request: Calls[Kind][0]) => string,
+  ): Promise<(Calls[Kind][1] | undefined)[]> {
+    // Without the topic, the host refuses each call.
+    const partitions = this.topic?.partitions.length ?? 1;
+    return new Promise((resolve) => {
+      const responses = requests.map((): Calls[Kind][1] | undefined => undefined);
+      let left = requests.length;
+      requests.forEach((request, at) => {
+        const asked: RequestOf<Calls> = { kind, request };
+        const bytes = CALL_BYTES + (this.#options.sizeOf?.(asked) ?? 0);
+        this.#host.call(groupPartition(keyOf(request), partitions), asked, bytes, (outcome) => {
+          if ('response' in outcome) responses[at] = outcome.response;
+          if (--left === 0) resolve(responses);
+        });
+      });
+    });
+  }
+
   /**
    * Creates the internal topic. Rejects until enough brokers are up, rather than create it with a
    * lower replication factor than configured (KIP-115).

@@ -81,6 +81,7 @@ export class BrokerCalls extends Connections implements Component {
   readonly #handlers = new Map<string, Handler>();
   readonly #streamHandlers = new Map<string, StreamHandler<CallPart, CallPart, CallPart>>();
   readonly #lanes = new Map<string, Link<CallPart, CallPart>>();
+  readonly #linkedRoutes: Route[] = [];
 
   constructor(localId: BrokerId, deps: BrokerCallsDeps) {
     super(deps);
@@ -189,8 +190,33 @@ export class BrokerCalls extends Connections implements Component {
     return new Link(this.#deps.timers, open, options);
   }
 
+  /**
+   * Like `define`, for a method whose messages are protobuf. It is a stream, because that costs less
+   * than a unary call for each request. The handler must not reject, and answers with the request's `id`.
+   */
+  defineLinked<Request extends { readonly id: number }, Response extends { readonly id: number }>(
+    method: Method<Request, Response, 'bidi'>,
+    handler: NoInfer<(request: Request) => Promise<Response>>,
+    attach?: CallOptions<Request, Response>['attach'],
+  ): BrokerCall<Request, Response> {
+    const link = this.link(method, { idOf: ({ id }) => id, hasBackPressure: attach !== undefined });
+    const serve = (stream: MessageStream<Response>): StreamEvents<Request> => {
+      const detach = attach?.({ hold: () => stream.pause(), release: () => stream.resume() });
+      return {
+        onMessage: (request) => void handler(request).then((response) => stream.send(response)),
+        onEnd: () => detach?.(),
+      };
+    };
+    this.#linkedRoutes.push(route(method, serve));
+    return (broker, request, deadlineMs = DEADLINE_MS) =>
+      broker === this.#localId
+        ? handler(request)
+        : link.call(broker, (id) => ({ ...request, id }), deadlineMs);
+  }
+
   routes(): Route[] {
     return [
+      ...this.#linkedRoutes,
       route(CoordinatorsService.calls, (stream) => this.#serveCalls(stream)),
       route(PeersService.stream, (stream) => this.#serveStream(stream)),
     ];

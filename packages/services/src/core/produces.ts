@@ -33,7 +33,7 @@ const LATENCY_BUCKETS: readonly number[] = [
   0.0001, 0.0003, 0.001, 0.002, 0.003, 0.005, 0.01, 0.03, 0.1, 0.3, 1, 3, 10,
 ];
 
-export interface ProduceRequest extends ClientPartition {
+export interface ProduceRequest extends ClientPartition, Pick<AppendOptions, 'isWithdrawn'> {
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
   /** -1 (all in-sync replicas), 1 (the leader) or 0 (no answer). Any other value is refused. */
@@ -234,6 +234,7 @@ export class Produces {
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
       producerKind: request.producerKind ?? 'sdk',
       check: request.check ?? this.#deps.checkFor?.(caller, request.topicId),
+      isWithdrawn: request.isWithdrawn,
     };
     const { transactionalId = '' } = request;
     if (transactionalId === '' || this.#transactional === undefined) {

@@ -10,14 +10,15 @@ import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
 import { KEY_SHARDS } from '@relevo/node/peers/calls/stateless';
 import { KeyedSends } from './keyed-sends.ts';
 import type { KeyedSendsDeps } from './keyed-sends.ts';
+import { PlanSwaps } from './plan-swaps.ts';
 
 export function createKeyedSends(
   config: NodeConfig,
-  deps: CoordinatorsDeps & Omit<KeyedSendsDeps, 'keys'>,
+  deps: CoordinatorsDeps & Omit<KeyedSendsDeps, 'keys' | 'swaps'>,
 ): { readonly keyedSends: KeyedSends; readonly component: Component } {
   const keys = keyCoordinators(config, deps);
   return {
-    keyedSends: new KeyedSends({ ...deps, keys }),
+    keyedSends: new KeyedSends({ ...deps, keys, swaps: new PlanSwaps({ ...deps, keys }) }),
     component: { name: 'idempotency keys', stop: () => keys.stop() },
   };
 }

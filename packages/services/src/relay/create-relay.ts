@@ -15,10 +15,12 @@ import type {
   Leaders,
 } from '@relevo/node/peers/leaders';
 import { oldLeaders } from '@relevo/node/peers/old-leaders';
+import { KeyedSendsService } from '@relevo/rpc/gen/cluster/keyed-sends';
 import { CLUSTER } from '../core/access.ts';
 import type { FetchedPart } from '../core/fetches.ts';
 import { hasMore } from '../core/fetches.ts';
 import type { RecordServices } from '../core/record-services.ts';
+import { serveRun } from './append-runs.ts';
 import { Relay } from './relay.ts';
 import type { RelayDeps } from './relay.ts';
 import { SHORT_WAIT_MS } from './leader-fetches.ts';
@@ -39,7 +41,12 @@ export function createRelay(deps: CreateRelayDeps): {
   const leaders = defineLeaders(deps);
   const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
   const untilCurrent = (): Promise<void> => deps.freshness.untilCurrent();
-  return { relay: new Relay({ ...deps, leaders, newProducer, untilCurrent }), leaders };
+  const appendRun = deps.brokerCalls.defineLinked(
+    KeyedSendsService.append,
+    (request) => serveRun(deps.produces, request),
+    (stream) => deps.produces.attachBroker(stream),
+  );
+  return { relay: new Relay({ ...deps, leaders, appendRun, newProducer, untilCurrent }), leaders };
 }
 
 /**

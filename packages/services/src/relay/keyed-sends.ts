@@ -9,40 +9,48 @@
  * they build the same batches, and the logs drop the duplicates. A producer id is reused with its
  * next epoch only after the offsets are stored. After a failure, no other request gets that id, so
  * that the logs can still recognize the batches of a retry.
+ *
+ * Concurrent requests share the calls of each step: see `plan-swaps.ts` and `append-runs.ts`. Every
+ * record with an id passes through here, so the usual case copies, parses and awaits little.
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import { timelineOf } from '@relevo/controller/topic-image';
-import { checkAllowed } from '@relevo/controller/topic-state';
+import { checkAllowed, refusalByState } from '@relevo/controller/topic-state';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { Timeline } from '@relevo/domain/timeline';
 import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import { tokensOf } from '@relevo/record/receipt-token';
+import type { RunAnswer, RunAppended } from '@relevo/rpc/gen/cluster/keyed-sends';
 import type { Access } from '../core/access.ts';
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import type { NewProducer, ProducerIds } from '../core/producer-ids.ts';
-import type { CallNumbers } from './numbered-sends.ts';
+import { NOT_WRITTEN } from './append-runs.ts';
+import type { Chain, NumberedBatch } from './append-runs.ts';
 import { buildBatch } from './plain-jobs.ts';
+import type { Written } from './plain-jobs.ts';
 import { SEND_TIMEOUT_DEFAULT_MS } from './plain-producer.ts';
+import type { PlanSwaps } from './plan-swaps.ts';
 import { portionsOf, receiptsOf } from './portions.ts';
-import type { Layout, Portion } from './portions.ts';
+import type { Layout } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest, Trace } from './records.ts';
 import type { Relay } from './relay.ts';
 import { fits, tracedPortions } from './traced-records.ts';
-import { base64 } from '../security/passwords.ts';
 
-const DIGEST_BYTES = 18;
+/** A digest has the first 18 bytes of a SHA-256 hash, in base64. */
+const DIGEST_LENGTH = 24;
 /**
  * Trace headers are added after records are split into batches, so the batches need spare room. The
  * broker first tries filling them to 100% of the size limit, then to 90%, and so on, until the
@@ -64,7 +72,7 @@ export interface KeyedSend extends Pick<
    * The raw bytes of the request that the records were made from. A retry with the same idempotency
    * key is refused if these bytes differ.
    */
-  readonly source: readonly Uint8Array[];
+  readonly source: readonly (Uint8Array | string)[];
   /** The W3C trace context for the records. A retry uses that of the first attempt, even if it sends another. */
   readonly trace?: Trace | undefined;
   /**
@@ -83,7 +91,12 @@ interface RecordDetails extends Pick<PlainRecord, 'partition' | 'timestampMs'> {
 }
 
 /** A request whose plan is stored under its idempotency key. */
-interface Claim {
+export interface Claim {
+  /**
+   * Starts the write ahead of `carryOut`, behind the earlier ones of `chain`. Call `carryOut` for a
+   * chain's claims one after the other, each once the one before is written.
+   */
+  begin(chain: Chain): void;
   /**
    * Writes what is missing, calls `onWritten` if it did, and stores the offsets. `isRepeat` is
    * false for only one `sendId`.
@@ -108,7 +121,7 @@ export class KeyReused extends ApiError {}
  * The parameters from which any broker can rebuild the same batches for a send with an idempotency
  * key. They are stored as JSON in `__relevo_idempotency`.
  */
-interface Plan extends Layout, NewProducer {
+export interface Plan extends Layout, NewProducer {
   readonly digest: string;
   /** The schemas used by the first attempt. A retry must use the same ones, so that it builds identical batches. */
   readonly schemaIds?: SchemaIds | undefined;
@@ -132,13 +145,24 @@ interface Plan extends Layout, NewProducer {
   ])[];
 }
 
-interface Attempt extends Required<Pick<Plan, 'timeline' | 'sendId'>> {
-  readonly timeoutMs: number;
-  readonly onWritten: (() => void) | undefined;
+/** A plan, and the text as which it is stored. */
+interface StoredPlan {
+  readonly plan: Plan;
+  readonly text: string;
 }
 
-interface Batch extends Portion {
-  readonly numbers: CallNumbers;
+/** The state of one claim. */
+interface Attempt {
+  readonly request: KeyedSend;
+  readonly store: PlanStore;
+  readonly topic: LiveTopic;
+  readonly timeline: string;
+  readonly batches: readonly NumberedBatch[];
+  /** The plan, if its producer id is this attempt's to reuse. */
+  readonly own: Plan | undefined;
+  stored: StoredPlan;
+  /** The answer of the run that the only batch has joined, and when the write times out. */
+  run: { readonly answer: Promise<RunAnswer>; readonly endMs: number } | undefined;
 }
 
 export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
@@ -147,15 +171,16 @@ export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'crypt
   readonly relay: Relay;
   readonly producerIds: Pick<ProducerIds, 'take'>;
   readonly keys: Coordinators<KeyCalls>;
+  readonly swaps: PlanSwaps;
 }
 
 export class KeyedSends {
   readonly #deps: KeyedSendsDeps;
   /**
-   * Producer ids that are free for the next request, each with an unused epoch. They are kept by
-   * the request's partition, if it has only one, so that not every log has to remember every id.
+   * Producer ids that are free for the next request, each with an unused epoch. They are kept by the
+   * request's topic, and by its partition if it has only one, so that no log has to remember every id.
    */
-  readonly #idle = new Map<number | undefined, NewProducer[]>();
+  readonly #idle = new Map<Uuid, Map<number | undefined, NewProducer[]>>();
 
   constructor(deps: KeyedSendsDeps) {
     this.#deps = deps;
@@ -171,75 +196,96 @@ export class KeyedSends {
 
   /** The first half of `send`: stores the request's plan, or finds that of an earlier attempt. */
   async claim(caller: Caller, request: KeyedSend): Promise<Claim> {
-    const { details, sendId } = request;
     const { access, image, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic, request.records);
-    // A mirrored topic gets a new timeline when it is promoted, so read the timeline only of a
-    // topic that this broker knows to be writable.
-    const timeline = await withRetries(this.#deps, async () => {
-      checkAllowed(image(), topic.id, 'write', 'write to it');
-      return timelineOf(image().topicsById.get(topic.id) ?? topic);
-    });
+    const timeline = this.#timelineNow(topic) ?? (await this.#timeline(topic));
     const user = userOf(caller.principal);
     // The user epoch changes when a user is deleted. Including it keeps a new user with the same
     // name from having writes dropped as duplicates of the old user's idempotency keys.
     const epoch = userEpoch(image(), user);
     const owner = epoch === 0 ? user : [user, epoch];
-    const key = this.#digest(utf8Encode(JSON.stringify([owner, topic.id, request.key])));
-    const store = request.store ?? this.#storeOf(key);
-    const digest = this.#digest(
-      utf8Encode(request.source.map((part) => this.#digest(part)).join()),
-    );
+    const store =
+      request.store ?? this.storeOf(this.#digest(JSON.stringify([owner, topic.id, request.key])));
+    const digest = this.#digest(request.source.map((part) => this.#digest(part)).join());
     const { records, schemaIds }: Encoded = request.encode
       ? await request.encode((await this.#storedPlan(store, digest))?.schemaIds)
       : request;
-    const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
+    const refusal = relay.payloadChecks.isOn(topic)
+      ? await relay.payloadChecks.refusalOf(caller, topic, records)
+      : undefined;
     // Refuse records that fail schema validation, unless this request is a retry. The first attempt
     // passed validation and may be partly written, so it must be completed.
     if (refusal !== undefined && (await this.#storedPlan(store, digest)) === undefined)
       throw refusal;
     const own =
-      this.#idle.get(details?.partition)?.pop() ??
+      this.#idleFor(topic, request.details?.partition).pop() ??
       (await withRetries(this.#deps, () => producerIds.take({ isLasting: true })));
-    const wanted = withTrace(
-      topic,
-      { ...request, records },
-      { digest, schemaIds, details, sendId, ...own, ...relay.producer.layoutOf(topic) },
-    );
+    const layout = relay.producer.layoutOf(topic);
+    const wanted = withTrace(topic, records, request.trace, {
+      digest,
+      schemaIds,
+      details: request.details,
+      sendId: request.sendId,
+      id: own.id,
+      epoch: own.epoch,
+      partitions: layout.partitions,
+      unkeyed: layout.unkeyed,
+      wallMs: layout.wallMs,
+      batchBytes: layout.batchBytes,
+    });
     // Build the batches before anything is stored, so that invalid records do not use up the
     // idempotency key.
     let batches = batchesOf(topic, records, wanted);
-    let plan = await this.#swap(store, wanted);
-    if (plan.digest === digest && isCutOff(topic, timeline, records, plan))
-      plan = await this.#swap(store, wanted, plan);
+    const offer = { plan: wanted, text: JSON.stringify(wanted) };
+    let stored = storedOf(await store.swap({ value: offer.text }), offer);
+    if (stored.plan.digest === digest && isCutOff(topic, timeline, records, stored.plan))
+      stored = storedOf(await store.swap({ value: offer.text, expected: stored.text }), offer);
+    const { plan } = stored;
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
-    if (!isOwn) this.#recycle(wanted);
+    if (!isOwn) this.#recycle(topic, wanted);
     checkDigest(plan, digest);
     // Another request with the same idempotency key was stored first, and used other schemas. Start
     // again with the schemas of that request.
-    if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
+    if (!isOwn && JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
       return this.claim(caller, request);
     if (!isOwn) batches = batchesOf(topic, records, plan);
-    const timeoutMs = Math.min(request.timeoutMs || Infinity, SEND_TIMEOUT_DEFAULT_MS);
-    return {
-      carryOut: async (onWritten) => {
-        const attempt = { timeline: timeline.id, sendId, timeoutMs, onWritten };
-        if (plan.written === undefined)
-          plan = await this.#carryOut(store, plan, topic, batches, attempt);
-        if (isOwn) this.#recycle(wanted);
-        const receipts = this.#receipts(topic, batches, plan, request);
-        return { receipts, isRepeat: plan.sendId !== sendId };
-      },
-    };
+    return this.#claimOf({
+      request,
+      store,
+      topic,
+      timeline: timeline.id,
+      batches,
+      own: isOwn ? wanted : undefined,
+      stored,
+      run: undefined,
+    });
   }
 
-  #storeOf(key: string): PlanStore {
+  /** Returns the store that keeps a plan at the coordinator of `key`. */
+  storeOf(key: string): PlanStore {
     const deps = this.#deps;
     return {
       get: () => withRetries(deps, () => deps.keys.call(key, 'get', { key })),
-      swap: (change) => withRetries(deps, () => deps.keys.call(key, 'swap', { key, ...change })),
+      swap: ({ expected, value }) => deps.swaps.swap({ key, expected, value }),
     };
+  }
+
+  /**
+   * Returns the topic's timeline, or undefined if this broker does not know the topic to be writable.
+   * A mirrored topic gets a new timeline when it is promoted.
+   */
+  #timelineNow(topic: LiveTopic): Timeline | undefined {
+    const image = this.#deps.image();
+    if (refusalByState(image, topic.id, 'write', 'write to it') !== undefined) return undefined;
+    return timelineOf(image.topicsById.get(topic.id) ?? topic);
+  }
+
+  #timeline(topic: LiveTopic): Promise<Timeline> {
+    return withRetries(this.#deps, async () => {
+      checkAllowed(this.#deps.image(), topic.id, 'write', 'write to it');
+      return defined(this.#timelineNow(topic), 'the timeline of a writable topic');
+    });
   }
 
   async #storedPlan(store: PlanStore, digest: string): Promise<Plan | undefined> {
@@ -253,81 +299,142 @@ export class KeyedSends {
     return plan;
   }
 
-  async #carryOut(
-    store: PlanStore,
-    plan: Plan,
-    topic: LiveTopic,
-    batches: readonly Batch[],
-    { timeline, sendId, timeoutMs, onWritten }: Attempt,
-  ): Promise<Plan> {
-    const { relay, clock } = this.#deps;
-    const call = { acks: -1, endMs: clock.monotonicMs() + timeoutMs };
-    try {
-      const answers = await Promise.all(
-        batches.map((batch) => relay.producer.writeNumbered(topic, call, batch, batch.numbers)),
-      );
-      onWritten?.();
-      const isNew = answers.some((one) => one.repeatedTimestampMs === undefined);
-      const written = answers.map(
-        (one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const,
-      );
-      return await this.#swap(
-        store,
-        { ...plan, ...(isNew && { sendId }), timeline, written },
-        plan,
-      );
-    } catch (error) {
-      // A concurrent attempt with the same idempotency key may have succeeded. Its producer id is
-      // then reused with a higher epoch, which makes this write fail. In that case, return the
-      // offsets that the other attempt has stored.
-      const latest = await this.#swap(store, plan);
-      if (latest.written === undefined) throw error;
-      return latest;
-    }
+  #claimOf(attempt: Attempt): Claim {
+    return {
+      begin: (chain) => this.#joinRun(attempt, chain),
+      carryOut: (onWritten) => this.#carryOut(attempt, onWritten),
+    };
   }
 
-  #receipts(
-    topic: LiveTopic,
-    batches: readonly Batch[],
-    { written }: Plan,
-    { receiptTokens }: KeyedSend,
-  ): Receipt[] {
+  #joinRun(attempt: Attempt, chain?: Chain): void {
+    const { request, topic, batches, stored } = attempt;
+    if (stored.plan.written !== undefined) return;
+    const only = batches.length === 1 ? batches[0] : undefined;
+    const endMs = this.#endMs(request);
+    const answer = only && this.#deps.relay.producer.joinRun(topic, only, endMs, chain);
+    if (answer !== undefined) attempt.run = { answer, endMs };
+    else if (chain !== undefined) chain.isBroken = true;
+  }
+
+  async #carryOut(attempt: Attempt, onWritten?: () => void): ReturnType<Claim['carryOut']> {
+    const { request, store, topic, own, stored } = attempt;
+    if (stored.plan.written === undefined) {
+      if (attempt.run === undefined) this.#joinRun(attempt);
+      try {
+        const { appended, isInDoubt } = (await attempt.run?.answer) ?? NOT_WRITTEN;
+        const answers = appended ? [appended] : await this.#writeAlone(attempt, isInDoubt);
+        onWritten?.();
+        const done = finished(attempt, answers);
+        attempt.stored = storedOf(
+          await store.swap({ value: done.text, expected: stored.text }),
+          done,
+        );
+      } catch (error) {
+        // A concurrent attempt with the same idempotency key may have succeeded. Its producer id is
+        // then reused with a higher epoch, which makes this write fail. In that case, return the
+        // offsets that the other attempt has stored.
+        attempt.stored = storedOf(await store.swap({ value: stored.text }), stored);
+        if (attempt.stored.plan.written === undefined) throw error;
+      }
+    }
+    if (own !== undefined) this.#recycle(topic, own);
+    const isRepeat = attempt.stored.plan.sendId !== request.sendId;
+    return { receipts: this.#receipts(attempt), isRepeat };
+  }
+
+  #writeAlone({ request, topic, batches, run }: Attempt, isInDoubt: boolean): Promise<Written[]> {
+    const { producer } = this.#deps.relay;
+    // A run that has left the batch in doubt has used up a part of the write's time.
+    const call = {
+      acks: -1,
+      endMs: isInDoubt && run ? run.endMs : this.#endMs(request),
+      isInDoubt,
+    };
+    return Promise.all(
+      batches.map((batch) => producer.writeNumbered(topic, call, batch, batch.numbers)),
+    );
+  }
+
+  #endMs({ timeoutMs }: KeyedSend): number {
+    return (
+      this.#deps.clock.monotonicMs() + Math.min(timeoutMs || Infinity, SEND_TIMEOUT_DEFAULT_MS)
+    );
+  }
+
+  #receipts({ request, topic, batches, stored }: Attempt): Receipt[] {
     const { crc32c } = this.#deps;
     const receipts: Receipt[] = [];
-    for (const [at, batch] of batches.entries()) {
+    batches.forEach((batch, at) => {
       const [baseOffset, leaderEpoch, logAppendTimeMs, syncedOn] = defined(
-        written?.[at],
+        stored.plan.written?.[at],
         'the offset of a written batch',
       );
-      const answer = { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn };
-      const place = { topic: topic.name, topicId: topic.id, partition: batch.partition };
-      const tokens = receiptTokens
-        ? tokensOf({ ...place, bytes: buildBatch([batch], batch.numbers, crc32c) }, answer, crc32c)
+      const tokens = request.receiptTokens
+        ? tokensOf(
+            {
+              topic: topic.name,
+              topicId: topic.id,
+              partition: batch.partition,
+              bytes: buildBatch([batch], batch.numbers, crc32c),
+            },
+            { baseOffset, leaderEpoch, logAppendTimeMs },
+            crc32c,
+          )
         : undefined;
-      const made = receiptsOf(batch, { tokens, ...answer });
+      const made = receiptsOf(batch, {
+        baseOffset,
+        leaderEpoch,
+        logAppendTimeMs,
+        syncedOn,
+        tokens,
+      });
       batch.records.forEach(({ index }, i) => (receipts[index] = defined(made[i], 'a receipt')));
-    }
+    });
     return receipts;
   }
 
-  async #swap(store: PlanStore, plan: Plan, expected?: Plan): Promise<Plan> {
-    const swap = {
-      value: JSON.stringify(plan),
-      ...(expected && { expected: JSON.stringify(expected) }),
-    };
-    // The cast is safe, because only this class writes the stored values.
-    return JSON.parse(await store.swap(swap)) as Plan;
+  #recycle(topic: LiveTopic, { id, epoch, details }: Plan): void {
+    if (epoch < PRODUCER_EPOCH_MAX)
+      this.#idleFor(topic, details?.partition).push({ id, epoch: epoch + 1 });
   }
 
-  #recycle({ id, epoch, details }: Plan): void {
-    const idle = this.#idle.get(details?.partition) ?? [];
-    this.#idle.set(details?.partition, idle);
-    if (epoch < PRODUCER_EPOCH_MAX) idle.push({ id, epoch: epoch + 1 });
+  #idleFor({ id }: LiveTopic, partition: number | undefined): NewProducer[] {
+    const known = this.#idle.get(id)?.get(partition);
+    if (known !== undefined) return known;
+    const { topicsById } = this.#deps.image();
+    // Deleted topics are dropped only once they are the majority, so that the search is rare.
+    if (this.#idle.size > 2 * topicsById.size) {
+      for (const topicId of this.#idle.keys())
+        if (!topicsById.has(topicId)) this.#idle.delete(topicId);
+    }
+    const idle: NewProducer[] = [];
+    this.#idle.set(id, (this.#idle.get(id) ?? new Map()).set(partition, idle));
+    return idle;
   }
 
-  #digest(bytes: Uint8Array): string {
-    return base64(this.#deps.cryptography.hash('sha256', bytes).subarray(0, DIGEST_BYTES));
+  #digest(data: Uint8Array | string): string {
+    return this.#deps.cryptography.sha256Base64(data).slice(0, DIGEST_LENGTH);
   }
+}
+
+/** Reads the answer of a store. It usually is the text of the plan that was offered. */
+const storedOf = (text: string, offer: StoredPlan): StoredPlan =>
+  // The cast is safe, because only `KeyedSends` writes the stored values.
+  text === offer.text ? offer : { plan: JSON.parse(text) as Plan, text };
+
+/** Returns the attempt's plan with the offsets of its batches. */
+function finished(
+  { request, stored, timeline }: Attempt,
+  answers: readonly RunAppended[],
+): StoredPlan {
+  const isNew = answers.some((one) => one.repeatedTimestampMs === undefined);
+  const sendId = isNew ? request.sendId : stored.plan.sendId;
+  const written = answers.map(
+    (one) => [one.baseOffset, one.leaderEpoch, one.logAppendTimeMs, one.syncedOn] as const,
+  );
+  // `Object.assign` is several times faster than a spread that more fields follow.
+  const plan = Object.assign({}, stored.plan, { sendId, timeline, written });
+  return { plan, text: JSON.stringify(plan) };
 }
 
 function checkDigest(plan: Plan, digest: string): void {
@@ -362,10 +469,21 @@ function isCutOff(
 function withDetails(record: PlainRecord, { details }: Plan): PlainRecord {
   if (details === undefined) return record;
   const added = details.headers.map(([key, value]) => ({ key, value: utf8Encode(value) }));
-  return { ...record, ...details, headers: [...(record.headers ?? []), ...added] };
+  return {
+    key: record.key,
+    value: record.value,
+    headers: record.headers?.concat(added) ?? added,
+    partition: details.partition ?? record.partition,
+    timestampMs: details.timestampMs ?? record.timestampMs,
+  };
 }
 
-function withTrace(topic: LiveTopic, { records, trace }: KeyedSend, plan: Plan): Plan {
+function withTrace(
+  topic: LiveTopic,
+  records: readonly PlainRecord[],
+  trace: Trace | undefined,
+  plan: Plan,
+): Plan {
   if (trace === undefined) return plan;
   try {
     for (const share of RECORD_SHARES) {
@@ -384,8 +502,12 @@ function withTrace(topic: LiveTopic, { records, trace }: KeyedSend, plan: Plan):
   return plan;
 }
 
-function batchesOf({ name }: LiveTopic, records: readonly PlainRecord[], plan: Plan): Batch[] {
-  const identity = { producerId: producerId(plan.id), producerEpoch: producerEpoch(plan.epoch) };
+function batchesOf(
+  { name }: LiveTopic,
+  records: readonly PlainRecord[],
+  plan: Plan,
+): NumberedBatch[] {
+  const [id, epoch] = [producerId(plan.id), producerEpoch(plan.epoch)];
   const before = new Map<number, readonly [batches: number, records: number]>();
   const plain = portionsOf(
     name,
@@ -394,13 +516,14 @@ function batchesOf({ name }: LiveTopic, records: readonly PlainRecord[], plan: P
   );
   const portions = plan.trace ? tracedPortions(plain, records, plan.trace, plan.wallMs) : plain;
   return portions.map((portion) => {
-    const { partition } = portion;
+    const { partition, bytes, batchBytesMax } = portion;
     const [count, baseSequence] = before.get(partition) ?? [0, 0];
     if (count === REMEMBERED_BATCHES) {
       const message = `with an idempotency key, the records for one partition must fit into ${count} batches of ${plan.batchBytes} bytes (max.message.bytes): send fewer at a time`;
       throw new ApiError('MESSAGE_TOO_LARGE', message);
     }
     before.set(partition, [count + 1, baseSequence + portion.records.length]);
-    return { numbers: { partition, baseSequence, ...identity }, ...portion };
+    const numbers = { partition, baseSequence, producerId: id, producerEpoch: epoch };
+    return { numbers, partition, records: portion.records, bytes, batchBytesMax };
   });
 }

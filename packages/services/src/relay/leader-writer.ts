@@ -21,7 +21,7 @@ import { buildBatch } from './plain-jobs.ts';
 import type { Job } from './plain-jobs.ts';
 
 /** The timeout of one attempt to append a batch. After it, the batch is resent to whichever broker leads then. */
-const ATTEMPT_MS = 3_000;
+export const ATTEMPT_MS = 3_000;
 
 export interface LeaderWriterDeps {
   readonly clock: Clock;
@@ -64,6 +64,10 @@ const NO_LEADER: Reason = {
   code: 'LEADER_NOT_AVAILABLE',
   message: 'the partition has no leader',
 };
+const UNCONFIRMED: Reason = {
+  code: 'REQUEST_TIMED_OUT',
+  message: 'the leader or its in-sync replicas did not respond in time',
+};
 const NOT_ISSUED: Reason = {
   code: 'LEADER_NOT_AVAILABLE',
   message: 'this broker does not know yet that the producer_id was issued',
@@ -90,8 +94,9 @@ export class LeaderWriter {
    */
   async write(parts: readonly Part[]): Promise<void> {
     const { clock, random, timers } = this.#deps;
-    let pending = this.#producer.add(batchOf(parts));
-    let last = NO_LEADER;
+    const isInDoubt = parts[0]?.call.isInDoubt === true;
+    let pending = this.#producer.add(batchOf(parts), isInDoubt);
+    let last = isInDoubt ? UNCONFIRMED : NO_LEADER;
     const beganMs = clock.monotonicMs();
     try {
       for (let attempt = 0; ; attempt++) {

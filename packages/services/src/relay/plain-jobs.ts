@@ -52,6 +52,8 @@ export interface Call {
    * else.
    */
   readonly invalid?: string | undefined;
+  /** Whether an earlier attempt may have written the batch. Set it only with fixed sequence numbers. Default: false. */
+  readonly isInDoubt?: boolean;
 }
 
 /** The leader's answer to an append, for the records that one send request has in the batch. */
@@ -157,12 +159,33 @@ export function buildBatch(
   crc32c: Crc32c,
 ): Uint8Array {
   const records = jobs.flatMap((job) => job.records);
-  // Size the buffer tightly. If this broker is the leader, it keeps a reference to the batch, which
-  // keeps the unused part of the buffer in memory too.
-  const capacity = records.reduce((sum, { bytes }) => sum + bytes, 2 * BATCH_OVERHEAD);
-  const builder = new BatchBuilder(capacity);
+  return filled(new BatchBuilder(capacityOf(records)), records).build({ ...numbers }, crc32c);
+}
+
+/** Builds a batch for each job. They share one buffer, because a buffer costs more than a small batch. */
+export function buildBatches(
+  jobs: readonly (Pick<Job, 'records'> & { readonly numbers: BatchNumbers })[],
+  crc32c: Crc32c,
+): Uint8Array[] {
+  const shared = new Uint8Array(jobs.reduce((sum, { records }) => sum + capacityOf(records), 0));
+  let used = 0;
+  const allocate = (size: number): Uint8Array =>
+    used + size > shared.length ? new Uint8Array(size) : shared.subarray(used, (used += size));
+  return jobs.map(({ records, numbers }) =>
+    filled(new BatchBuilder(capacityOf(records), allocate), records).build(numbers, crc32c),
+  );
+}
+
+/**
+ * The size of the buffer for a batch. It is tight: if this broker is the leader, it keeps a
+ * reference to the batch, which keeps the unused part of the buffer in memory too.
+ */
+const capacityOf = (records: readonly JobRecord[]): number =>
+  records.reduce((sum, { bytes }) => sum + bytes, 2 * BATCH_OVERHEAD);
+
+function filled(builder: BatchBuilder, records: readonly JobRecord[]): BatchBuilder {
   for (const { key, value, headers, timestampMs } of records) {
     builder.append(key, value, headers, timestampMs);
   }
-  return builder.build({ ...numbers }, crc32c);
+  return builder;
 }

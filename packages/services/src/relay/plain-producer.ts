@@ -8,6 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { LiveTopic } from '@relevo/controller/image';
 import { batchLimit } from '@relevo/controller/size-limits';
 import type { SizeLimit } from '@relevo/controller/size-limits';
@@ -15,7 +16,11 @@ import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import type { Leaders } from '@relevo/node/peers/leaders';
+import type { RunAnswer } from '@relevo/rpc/gen/cluster/keyed-sends';
 import type { NewProducer } from '../core/producer-ids.ts';
+import { sendRun } from './append-runs.ts';
+import type { AppendRun, Chain, NumberedBatch, RunEntry } from './append-runs.ts';
+import { Gatherer } from './gatherer.ts';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
 import { NumberedSends, numbersOf } from './numbered-sends.ts';
@@ -35,6 +40,8 @@ export const SEND_RECORDS_MAX = 10_000;
 
 export interface PlainProducerDeps extends LeaderWriterDeps {
   readonly leaders: Leaders;
+  /** Default: none, so that no batch joins a run. */
+  readonly appendRun?: AppendRun;
   /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
@@ -59,6 +66,8 @@ interface Lane {
   readonly queue: JobQueue;
   readonly writer: LeaderWriter;
   busy: boolean;
+  /** The run that this turn's keyed sends join. */
+  run?: Gatherer<RunEntry>;
 }
 
 export class PlainProducer {
@@ -166,6 +175,38 @@ export class PlainProducer {
       lane.queue.release([portion]);
       this.#forgetIfDeleted(lane);
     }
+  }
+
+  /**
+   * Adds a batch to this turn's run for its partition (`append-runs.ts`), and never rejects. Returns
+   * undefined if the batch cannot join. Unless the answer has it appended, use `writeNumbered`.
+   */
+  joinRun(
+    topic: LiveTopic,
+    batch: NumberedBatch,
+    endMs: number,
+    chain?: Chain,
+  ): Promise<RunAnswer> | undefined {
+    const { appendRun, image, timers } = this.#deps;
+    const isKnown = levelOf(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    if (appendRun === undefined || !isKnown || chain?.isBroken === true) return undefined;
+    const { partition } = batch;
+    const lane = this.#lane(topic, partition);
+    try {
+      assertRoomInAll(this.#held, topic.name, [batch]);
+      // The queue's limit also keeps a run within the size of a message.
+      lane.queue.assertRoomFor([batch]);
+    } catch (error) {
+      if (error instanceof ApiError) return undefined;
+      throw error;
+    }
+    lane.queue.hold(batch);
+    const run = (lane.run ??= new Gatherer(timers, async (entries) => {
+      await sendRun(this.#deps, appendRun, { topicId: lane.topicId, partition }, entries);
+      lane.queue.release(entries.map((entry) => entry.batch));
+      this.#forgetIfDeleted(lane);
+    }));
+    return new Promise((resolve) => run.add({ batch, chain, endMs, resolve }));
   }
 
   /** Creates a writer for one partition that does not share its producer id with other writers. */

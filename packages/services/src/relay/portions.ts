@@ -41,9 +41,12 @@ export function portionsOf(
     if (others === undefined) byPartition.set(partition, [own]);
     else others.push(own);
   });
-  return [...byPartition].flatMap(([partition, own]) =>
-    runsOf(own, limit.bytes).map((run) => ({ partition, batchBytesMax: limit.bytes, ...run })),
-  );
+  const portions: Portion[] = [];
+  for (const [partition, own] of byPartition) {
+    for (const { records: run, bytes } of runsOf(own, limit.bytes))
+      portions.push({ partition, batchBytesMax: limit.bytes, records: run, bytes });
+  }
+  return portions;
 }
 
 export function partitionOf(

@@ -3,11 +3,11 @@
  * id as the idempotency key, because a repeat may arrive alone or among other records.
  *
  * The ids of one call are claimed together, and its records are written together, so that they
- * share fsyncs. Only records with the same key wait for each other: each has its own producer id,
- * so the log's sequence numbers cannot keep them in order.
+ * share calls and fsyncs. The records with one key are a chain (`append-runs.ts`). Where that
+ * breaks, each of the rest waits until the one before it is written.
  */
 import { defined } from '@relevo/base/assert';
-import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
@@ -15,8 +15,9 @@ import { RECORD_ID_LENGTH_MAX, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/reco
 import type { RecordHeader } from '@relevo/node/peers/calls/records';
 import type { Caller } from '../core/caller.ts';
 import { base64 } from '../security/passwords.ts';
+import type { Chain } from './append-runs.ts';
 import { KeyReused } from './keyed-sends.ts';
-import type { KeyedSend, KeyedSends, KeyedSendsDeps } from './keyed-sends.ts';
+import type { Claim, KeyedSend, KeyedSends, KeyedSendsDeps } from './keyed-sends.ts';
 import { partitionOf } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
 
@@ -62,32 +63,51 @@ export async function sendOnce(
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
   const layout = relay.producer.layoutOf(topic);
-  const sends = records.map((record) => ({
-    ...request,
-    ...keyedSendOf(record, partitionOf(topic.name, record, layout)),
-    sendId: record.sendId || Math.floor(random.float() * Number.MAX_SAFE_INTEGER),
-  }));
+  const sends = records.map((record) => {
+    const sendId = record.sendId || Math.floor(random.float() * Number.MAX_SAFE_INTEGER);
+    return keyedSendOf(request, record, partitionOf(topic.name, record, layout), sendId);
+  });
   const claims = await Promise.allSettled(sends.map((send) => keyedSends.claim(caller, send)));
-  /** For each record key, a promise that resolves when its latest record is written or refused. */
-  const turns = new Map<string | number, Promise<unknown>>();
+  return writeInOrder(records, claims);
+}
+
+function writeInOrder(
+  records: readonly RecordWithId[],
+  claims: readonly PromiseSettledResult<Claim>[],
+): Promise<Outcome[]> {
+  /** For each record key, its chain, and a promise that resolves when its latest record is written or refused. */
+  const orders = new Map<string, Chain & { turn: Promise<unknown> }>();
   return Promise.all(
     records.map(({ id, key }, at) => {
       const claim = defined(claims[at], 'a claim for each record');
-      const orderKey = key === undefined ? at : base64(key);
-      const before = turns.get(orderKey) ?? Promise.resolve();
+      if (key === undefined) return write(id, claim);
+      const orderKey = base64(key);
+      const order = orders.get(orderKey) ?? { isBroken: false, turn: Promise.resolve() };
+      orders.set(orderKey, order);
+      if (claim.status === 'fulfilled') claim.value.begin(order);
+      else if (!(claim.reason instanceof KeyReused)) order.isBroken = true;
       let onWritten = (): void => undefined;
       const written = new Promise<void>((resolve) => (onWritten = resolve));
-      const write = async (): Promise<Outcome> => {
-        if (claim.status === 'rejected') throw claim.reason;
-        const { receipts, isRepeat } = await claim.value.carryOut(onWritten);
-        return { receipt: defined(receipts[0], 'a receipt'), isRepeat };
-      };
-      const outcome = before.then(() => write().catch((error: unknown) => finalError(id, error)));
+      const outcome = order.turn.then(() => write(id, claim, onWritten));
       const turn = Promise.race([written, outcome]);
-      turns.set(orderKey, turn);
+      order.turn = turn;
       return turn.then(() => outcome);
     }),
   );
+}
+
+async function write(
+  id: string,
+  claim: PromiseSettledResult<Claim>,
+  onWritten?: () => void,
+): Promise<Outcome> {
+  if (claim.status === 'rejected') return finalError(id, claim.reason);
+  try {
+    const { receipts, isRepeat } = await claim.value.carryOut(onWritten);
+    return { receipt: defined(receipts[0], 'a receipt'), isRepeat };
+  } catch (error) {
+    return finalError(id, error);
+  }
 }
 
 function checkIds(records: readonly RecordWithId[]): void {
@@ -103,21 +123,27 @@ function checkIds(records: readonly RecordWithId[]): void {
 
 /** Splits a record into its content, which a repeat must match, and the rest, which the first send decides. */
 function keyedSendOf(
+  { topic, timeoutMs, receiptTokens = false }: Omit<SendOnce, 'records'>,
   { id, key, value, headers: all = [], timestampMs }: RecordWithId,
   partition: number,
-): Omit<KeyedSend, 'topic'> {
-  const varying = VARYING_HEADERS.flatMap(
-    (name) => all.findLast((one) => one.key === name) ?? [],
-  ).filter(isStorable);
+  sendId: number,
+): KeyedSend {
+  const varying = VARYING_HEADERS.map((name) => all.findLast((one) => one.key === name)).filter(
+    isStorable,
+  );
   const headers = all.filter((header) => !varying.includes(header));
   const fields = [key, value, ...headers.map((header) => header.value)];
   // The names and lengths tell the headers apart, and an absent key or value from an empty one.
   const shape = [headers.map((header) => header.key), fields.map((field) => field?.length)];
   return {
+    topic,
+    timeoutMs,
+    receiptTokens,
+    sendId,
     // No HTTP header has a line break, so a record's id never equals an `Idempotency-Key`.
     key: `id\n${id}`,
     records: [{ key, value, headers }],
-    source: [utf8Encode(JSON.stringify(shape)), ...fields.map((field) => field ?? NO_BYTES)],
+    source: [JSON.stringify(shape), ...fields.map((field) => field ?? NO_BYTES)],
     details: {
       partition,
       timestampMs,
@@ -126,8 +152,10 @@ function keyedSendOf(
   };
 }
 
-const isStorable = ({ value }: RecordHeader): boolean =>
-  value !== undefined && value.length <= VARYING_BYTES_MAX && value.every((byte) => byte < 0x80);
+const isStorable = (header: RecordHeader | undefined): header is RecordHeader =>
+  header?.value !== undefined &&
+  header.value.length <= VARYING_BYTES_MAX &&
+  header.value.every((byte) => byte < 0x80);
 
 /** Returns the error to report for the record with this id. Throws it instead if a retry may help. */
 function finalError(id: string, error: unknown): ApiError {

@@ -1,6 +1,6 @@
 /**
  * Several processes send the same records with ids, in arrays of different sizes, while they and
- * the brokers are killed. All wall clocks differ, and so do the timestamps and `deliverAt` of the
+ * the brokers are killed. In some runs the arrays are long, and all records have one key. All wall clocks differ, and so do the timestamps and `deliverAt` of the
  * sends. A restarted process begins again with the first id. The model (invariant H1):
  *
  * - The topic has one record for each id, and every receipt is that record's.
@@ -8,6 +8,7 @@
  * - Each process's records with one key are in the order of its sends, with or without ids.
  * - Another value for a used id is refused.
  */
+import { defined } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client';
 import type { Receipt } from '@relevo/client';
 import type { Scenario } from '../cluster/run.ts';
@@ -19,8 +20,16 @@ import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 
 const ROUNDS = 2;
-const IDS_PER_ROUND = 10;
+const MIXED: Shape = { idsPerRound: 10, lengthMax: 8, keys: ['a', 'a', 'a', 'd', null] };
+const ONE_KEY: Shape = { idsPerRound: 40, lengthMax: 30, keys: ['a'] };
 const SENDERS = ['sender-0', 'sender-1', 'sender-2'];
+
+/** What the senders of a run send: how many ids, in arrays of which length, and with which keys in turn. */
+interface Shape {
+  readonly idsPerRound: number;
+  readonly lengthMax: number;
+  readonly keys: readonly (string | null)[];
+}
 
 /** An acknowledged record. Its value is also its id, if it has one. */
 interface Sent {
@@ -45,11 +54,16 @@ export const recordIdsRun: Scenario = scripted(
       { length: ROUNDS },
       () => new Promise<void>((release) => releases.push(release)),
     );
+    const shape = prng.pick([MIXED, ONE_KEY]);
     const lives: Sent[][] = [];
     const running = new Map<string, Promise<void>>();
     const boot = (name: string): void => {
       const sent: Sent[] = [];
-      const done = sendAll(rig, name, prng.split(`life ${lives.push(sent)}`), { rounds, sent });
+      const done = sendAll(rig, name, prng.split(`life ${lives.push(sent)}`), {
+        shape,
+        rounds,
+        sent,
+      });
       running.set(
         name,
         done.catch((error: unknown) => world.fail(error)),
@@ -87,7 +101,11 @@ async function sendAll(
   { world, cluster }: Rig,
   name: string,
   prng: Prng,
-  { rounds, sent }: { readonly rounds: readonly Promise<void>[]; readonly sent: Sent[] },
+  {
+    shape,
+    rounds,
+    sent,
+  }: { readonly shape: Shape; readonly rounds: readonly Promise<void>[]; readonly sent: Sent[] },
 ): Promise<void> {
   const client = await connectClient(world, name, cluster.addresses);
   const producer = client.producer({
@@ -95,21 +113,26 @@ async function sendAll(
     receiptTokens: true,
   });
   const { incarnation } = world.process(name);
-  const ids = ROUNDS * IDS_PER_ROUND;
+  const { idsPerRound, lengthMax, keys } = shape;
+  const ids = ROUNDS * idsPerRound;
   for (let next = 0; next < ids;) {
-    const round = Math.floor(next / IDS_PER_ROUND);
+    const round = Math.floor(next / idsPerRound);
     await rounds[round];
     if (world.process(name).incarnation !== incarnation) return;
     const records = [];
-    const end = Math.min((round + 1) * IDS_PER_ROUND, next + prng.integer(1, 8));
+    const end = Math.min((round + 1) * idsPerRound, next + prng.integer(1, lengthMax));
     for (; next < end; next++) {
-      const [id, key] = [`id-${next}`, ['a', 'a', 'a', 'd', null][next % 5] ?? null];
+      const [id, key] = [`id-${next}`, keys[next % keys.length] ?? null];
       records.push({ topic: TOPIC, key, value: id, id, deliverAt: world.nowMs });
       if (prng.chance(0.2))
         records.push({ topic: TOPIC, key, value: `${name}/${incarnation}/${next}` });
     }
-    const sends = records.map(async (one) => ({ ...one, receipt: await producer.send(one) }));
-    sent.push(...(await Promise.all(sends)));
+    const receipts = await (prng.chance(0.5)
+      ? producer.send(records)
+      : Promise.all(records.map((one) => producer.send(one))));
+    sent.push(
+      ...records.map((one, at) => ({ ...one, receipt: defined(receipts[at], 'a receipt') })),
+    );
   }
   await client.close();
 }

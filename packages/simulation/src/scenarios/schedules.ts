@@ -165,8 +165,8 @@ class Night {
     const cutOff = new Promise<() => void>((resolve) => {
       let isArmed = true;
       cluster.watchBrokers(({ relay: { producer } }, id) => {
-        const write = producer.writeNumbered.bind(producer);
-        producer.writeNumbered = (...call) => {
+        const write = producer.joinRun.bind(producer);
+        producer.joinRun = (...call) => {
           if (isArmed) resolve(beginOutage(cluster, id, 'isolate', []));
           isArmed = false;
           return write(...call);

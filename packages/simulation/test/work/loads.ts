@@ -103,6 +103,10 @@ export const LOADS: readonly Load[] = [
   })),
   produced({ name: 'single records with ids', records: 100 }, withId),
   produced({ name: 'batches of 100 with ids', records: 1_000, together: 100 }, withId),
+  produced({ name: '100 ids with one key', records: 1_000, together: 100 }, (number) => ({
+    ...withId(number),
+    key: 'k',
+  })),
   { name: 'transactions of one record', records: 100, start: transactions },
   {
     name: 'a group that commits each',

@@ -1,0 +1,107 @@
+/**
+ * Appends the batches of keyed sends, each of which has its own producer id. Those of one turn and
+ * partition are a *run*: they go to the leader in one call, which appends them in order.
+ *
+ * Sequence numbers cannot keep the batches of different producers in order, so those that need an
+ * order form a *chain*. The leader appends a batch only if its log has the chain's earlier ones.
+ * A log is committed from its start, so no batch has to wait until the one before it is replicated.
+ *
+ * A run is attempted once. The caller writes what is left alone, with retries, and in its order.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { BrokerCall } from '@relevo/node/peers/broker-calls';
+import type { AppendRunRequest, AppendRunResponse } from '@relevo/rpc/gen/cluster/keyed-sends';
+import type { RunAnswer } from '@relevo/rpc/gen/cluster/keyed-sends';
+import { CLUSTER } from '../core/access.ts';
+import type { AppendOutcome, Produces } from '../core/produces.ts';
+import { ATTEMPT_MS } from './leader-writer.ts';
+import type { LeaderWriterDeps } from './leader-writer.ts';
+import type { CallNumbers } from './numbered-sends.ts';
+import { buildBatches } from './plain-jobs.ts';
+import type { Portion } from './portions.ts';
+
+export const NOT_WRITTEN: RunAnswer = { appended: undefined, isInDoubt: false };
+const IN_DOUBT: RunAnswer = { appended: undefined, isInDoubt: true };
+
+export interface NumberedBatch extends Portion {
+  readonly numbers: CallNumbers;
+}
+
+/** The batches that must reach the log in the order in which they join a run. All must join in one turn. */
+export interface Chain {
+  /** Set when a batch of the chain could not join. The later ones then cannot either. */
+  isBroken: boolean;
+}
+
+export interface RunEntry {
+  readonly batch: NumberedBatch;
+  readonly chain: Chain | undefined;
+  /** The time at which the batch's send times out, on the monotonic clock. */
+  readonly endMs: number;
+  readonly resolve: (answer: RunAnswer) => void;
+}
+
+export type AppendRun = BrokerCall<AppendRunRequest, AppendRunResponse>;
+
+/** Sends a run to the partition's leader, and resolves each entry. */
+export async function sendRun(
+  { image, clock, crc32c }: LeaderWriterDeps,
+  appendRun: AppendRun,
+  { topicId, partition }: { readonly topicId: Uuid; readonly partition: number },
+  entries: readonly RunEntry[],
+): Promise<void> {
+  const leader = image().topicsById.get(topicId)?.partitions[partition]?.leader ?? NO_BROKER;
+  if (leader === NO_BROKER) return entries.forEach(({ resolve }) => resolve(NOT_WRITTEN));
+  const numbers = new Map<Chain | undefined, number>([[undefined, 0]]);
+  const bytes = buildBatches(
+    entries.map(({ batch }) => batch),
+    crc32c,
+  );
+  const batches = bytes.map((batch, at) => {
+    const chain = entries[at]?.chain;
+    if (!numbers.has(chain)) numbers.set(chain, numbers.size);
+    return { batch, chain: numbers.get(chain) ?? 0 };
+  });
+  const endMs = entries.reduce((least, entry) => Math.min(least, entry.endMs), Infinity);
+  const timeoutMs = Math.max(1, Math.floor(Math.min(endMs - clock.monotonicMs(), ATTEMPT_MS)));
+  const request = { id: 0, topicId, partition, timeoutMs, batches };
+  const response = await appendRun(leader, request, timeoutMs).catch((error: unknown) => {
+    if (!(error instanceof ApiError)) throw error;
+  });
+  entries.forEach(({ resolve }, at) => resolve(response?.answers[at] ?? IN_DOUBT));
+}
+
+/** Appends a run as the leader. Resolves when each batch is committed or refused. */
+export function serveRun(
+  produces: Produces,
+  { id, topicId, partition, timeoutMs, batches }: AppendRunRequest,
+): Promise<AppendRunResponse> {
+  return new Promise((resolve) => {
+    const answers = batches.map(() => NOT_WRITTEN);
+    const brokenChains = new Set<number>();
+    let left = batches.length;
+    batches.forEach(({ batch, chain }, at) => {
+      const done = (outcome?: AppendOutcome): void => {
+        if (outcome?.kind === 'appended') answers[at] = { appended: outcome, isInDoubt: false };
+        else if (chain !== 0) brokenChains.add(chain);
+        if (outcome?.kind === 'refused' && outcome.written === 'unknown') answers[at] = IN_DOUBT;
+        if (--left === 0) resolve({ id, answers });
+      };
+      if (brokenChains.has(chain)) return done();
+      const request = {
+        topicId,
+        partition,
+        leaderEpoch: -1,
+        acks: -1,
+        timeoutMs,
+        producerKind: 'relay',
+        batch,
+        // An earlier batch of the chain may still wait for its append, and be refused then.
+        isWithdrawn: chain === 0 ? undefined : () => brokenChains.has(chain),
+      } as const;
+      produces.produce(CLUSTER, request, done);
+    });
+  });
+}
