@@ -25,6 +25,8 @@ const PROGRAMS = {
   'calls.mts': 'start/from-bullmq.md',
   'worker.mts': 'start/from-bullmq.md',
   'add-once.mts': 'start/from-bullmq.md',
+  'name.mts': 'programming/job-names.md',
+  'replace.mts': 'programming/job-names.md',
   'add.mts': 'start/from-bullmq.md',
 };
 const WAIT = { timeout: DEADLINE_MS };
@@ -127,10 +129,19 @@ test('keys keep the partitions that KafkaJS gives them', async () => {
   );
 });
 
-test('a job with an id is added once', async () => {
+test('a job with a name is added once, replaced and cancelled', async () => {
   const adding = start('add-once.mjs');
   await adding.ended;
-  expect(adding.lines).toEqual(['true true']);
+  expect(adding.lines).toEqual(['true true', 'waiting', 'cancelled', 'false']);
+});
+
+test.each([
+  ['name.mjs', ['true', 'cancelled', 'cancelled']],
+  ['replace.mjs', ['undefined', 'waiting']],
+])('%s of the page on names prints what it says', async (file, lines) => {
+  const program = start(file);
+  await program.ended;
+  expect(program.lines).toEqual(lines);
 });
 
 test('NestJS handles an event, and replies to a request', async () => {

@@ -322,7 +322,7 @@ const BROKER_FOLDERS: Readonly<Record<string, readonly string[]>> = {
   ],
   services: ['core', 'security', 'schemas', 'relay'],
   transactions: ['coordinator', 'services'],
-  queues: ['rate', 'shares', 'services', 'schedules'],
+  queues: ['rate', 'shares', 'services', 'names', 'schedules'],
   mqtt: ['services', 'door'],
   'http-server': ['stateless', 'inspection', 'door'],
   server: ['mirrors', 'grpc'],

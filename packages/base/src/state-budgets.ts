@@ -20,6 +20,7 @@ export type StateKind =
   | 'offsets'
   | 'queues'
   | 'job_results'
+  | 'job_names'
   | 'schedules'
   | 'fetch_sessions'
   | 'share_sessions'
@@ -78,6 +79,11 @@ export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
     noun: 'results of jobs',
     share: 0.5,
     advice: 'lower share.coordinator.results.max.bytes',
+  },
+  job_names: {
+    noun: 'names of jobs',
+    share: 0.3,
+    advice: 'let the queues catch up, delete unused ones, or lower share.job.names.retention.ms',
   },
   schedules: { noun: 'schedules', share: 0.2, advice: 'remove unused schedules' },
   fetch_sessions: {

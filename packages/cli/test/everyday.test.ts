@@ -134,7 +134,7 @@ describe('queue', () => {
 
   test('a failed job is listed with its data, and retried once', async () => {
     await ok(['topic', 'create', 'errands', '-p', '1']);
-    await ok(['produce', 'errands'], 'shop\n');
+    await ok(['produce', 'errands', '--job-id', 'shop'], 'shop\n');
     const client = await Relevo.connect({ bootstrap: cluster.bootstrap });
     for await (const job of client.queue({ group: 'runner', topics: ['errands'] })) {
       await job.reject('closed');
@@ -144,7 +144,9 @@ describe('queue', () => {
     const list = ['queue', 'peek', 'runner', '--state', 'failed'];
     expect(await ok(list)).toMatch(/failed +1 .* shop +closed/);
     const retry = ['queue', 'retry', 'runner', 'errands', '0', '0'];
-    expect(await ok(retry)).toBe('job 0 of errands-0 runs again as job 1\n');
+    expect(await ok([...retry.slice(0, 4), '--job-id', 'shop'])).toBe(
+      'job shop of errands runs again as job 1\n',
+    );
     expect(await ok(retry)).toBe('job 0 of errands-0 was already retried as job 1\n');
     expect(await ok(list)).toBe('no failed jobs\n');
     expect(await ok(retry.with(1, 'job'))).toBe('job 1 of errands-0: waiting\n');
@@ -167,6 +169,31 @@ describe('queue', () => {
     await client.close();
     expect(await ok(['schedule', 'list'])).toMatch(/warning: chores\/daily: .*Bangladesh/);
     await ok(['schedule', 'remove', 'chores', 'daily']);
+  });
+
+  test('a job is sent, replaced, shown and cancelled by its name', async () => {
+    await ok(['topic', 'create', 'trials', '-p', '1']);
+    const name = ['--job-id', 'anna'];
+    const send = (...more: string[]) => ok(['produce', 'trials', ...more], 'remind\n');
+    const queue = (verb: string) => ['queue', verb, 'trial', 'trials', ...name];
+    expect(await send(...name)).toContain('1 record written');
+    expect(await send(...name)).toContain('1 repeat left out');
+    expect(await send(...name, '--replace-in', 'trial')).toContain('replaced 1 waiting job');
+    expect(await ok(queue('job'))).toBe('job 1 of trials-0: waiting\n');
+    expect(await ok(queue('cancel'))).toContain('job anna of trials is cancelled');
+    expect((await relevo([...queue('job'), '--wait'])).exitCode).toBe(1);
+    expect(await send(...name)).toContain('1 record written');
+
+    await send('--id', 'ben');
+    await ok(['queue', 'cancel', 'trial', 'trials', '0', '3']);
+    expect(await send('--id', 'ben')).toContain('1 repeat left out, 1 of a cancelled job');
+    for (const mistake of [
+      [...queue('job'), '0', '0'],
+      queue('cancel').slice(0, -2),
+      ['produce', 'trials', '--replace-in', 'trial'],
+      ['produce', 'trials', '--id', 'a', ...name],
+    ])
+      expect((await relevo(mistake, 'x')).exitCode).toBe(2);
   });
 
   test('a delay of a year is refused', async () => {

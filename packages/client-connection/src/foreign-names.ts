@@ -54,7 +54,8 @@ const JOB: Hints = {
   backoff: 'pass "retry": { initialMs } to run() of relevo.queue()',
   priority: 'use a topic per priority, and pass "prioritized" to relevo.queue()',
   repeat: 'jobs do not repeat; send each one with "deliverAt"',
-  ...forAll(['jobId', 'deduplication'], 'set "id" of the record'),
+  jobId: 'set "jobId" of the record',
+  ...forAll(['deduplication', 'debounce', 'replace'], 'set "jobId" and "replaceIn" of the record'),
 };
 const SENDING: Hints = {
   ...JOB,

@@ -28,6 +28,13 @@ export interface Receipt {
    * the offset is known.
    */
   readonly token?: string;
-  /** Only for a record with an `id`: whether another send has written it, so that this one wrote nothing. */
+  /** Only for a record with an `id` or a `jobId`: whether the receipt is that of another send, so that this one added nothing. */
   readonly isRepeat?: boolean;
+  /** Set for a repeat of an `id` whose job a queue has cancelled: no job exists. A `jobId` would have added one. */
+  readonly isCancelled?: true;
+  /**
+   * With `replaceIn`, what the earlier job was. `waiting`: it has not run, and never will. `started`: it has had an attempt; its
+   * worker is told to stop, and it is not retried. `finished`: it had ended. Absent if there was none.
+   */
+  readonly replaced?: 'waiting' | 'started' | 'finished';
 }

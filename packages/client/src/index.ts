@@ -125,6 +125,7 @@ export type {
   FailedJobs,
   FailedJobsQuery,
   JobCancellation,
+  JobName,
   JobReceipt,
   JobState,
   JobStatus,

@@ -3,6 +3,9 @@
 /** Share groups deliver the record at this time, in ms since 1970. Any producer can set it. */
 export const DELIVER_AT_HEADER = 'relevo-deliver-at';
 
+/** The name that the application has given to a job. The broker sets it from the record's `jobId`. */
+export const JOB_ID_HEADER = 'relevo-job-id';
+
 /** A copy of a failed job names the first job of its line here, as `TOPIC:PARTITION:OFFSET`. */
 export const ORIGIN_HEADER = 'relevo-origin';
 

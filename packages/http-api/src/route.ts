@@ -1,4 +1,5 @@
 /** The type that defines an HTTP API route, and the zod schemas that several routes share. */
+import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { z } from 'zod';
 import { WAIT_MAX_MS } from './limits.ts';
 
@@ -37,6 +38,7 @@ export const text = string
 /** Text that is short enough to fit into a URL. */
 export const short = text.max(1_024);
 export const name = short.min(1);
+export const jobId = text.min(1).max(RECORD_ID_LENGTH_MAX);
 export const index = z.int32().min(0);
 export const offset = z.int().min(0);
 export const flag = boolean.default(false);

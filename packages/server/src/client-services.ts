@@ -33,6 +33,7 @@ import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { WrongClock } from '@relevo/node/peers/calls/inspection';
+import { createJobNames } from '@relevo/queues/names/create-job-names';
 import { createSchedules } from '@relevo/queues/schedules/create-schedules';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { QueueSettings } from '@relevo/queues/services/queue-settings';
@@ -124,6 +125,7 @@ interface Services {
   readonly transactions: ReturnType<typeof buildTransactions>;
   readonly shares: ReturnType<typeof buildShares>;
   readonly queues: ReturnType<typeof buildQueues>;
+  readonly names: ReturnType<typeof buildJobNames>;
   readonly schedules: ReturnType<typeof buildSchedules>;
   readonly groups: ReturnType<typeof buildGroups>;
   readonly mirrors: ReturnType<typeof buildMirrors>;
@@ -146,7 +148,8 @@ export function clientServices(
   const wiring = { config, node, nodeId: brokerId(config['node.id']), env };
   const built = buildServices(wiring);
   const { schemas, records, groups, inspection } = built;
-  const { relay, keyedSends } = built.relay;
+  const { relay } = built.relay;
+  const { namedSends, jobCalls } = built.names;
   const { transactions } = built.transactions.services;
   const { queues, workers, workerDeps } = built.queues;
   const { groupConsumers } = groups;
@@ -175,8 +178,7 @@ export function clientServices(
       ...records.services,
       topics,
       relay,
-      keyedSends,
-      access: node.access,
+      namedSends,
     }),
     schemas.component,
     schemasOverGrpc(schemas.registry),
@@ -189,10 +191,12 @@ export function clientServices(
     queuesOverGrpc({
       groupService: groups.services.groupService,
       queues,
+      jobCalls,
       jobRetries: inspection.jobRetries,
       workers,
       work,
     }),
+    built.names.component,
     groups.component,
     groupsOverGrpc({ ...env, ...groups.services, topics, transactions, groupConsumers }),
     groupConsumers,
@@ -253,6 +257,7 @@ function buildServices(wiring: Wiring): Services {
     stateless,
     mqtt,
     inspection,
+    names: buildJobNames(wiring, { relay, shares, queues }),
     schedules: buildSchedules(wiring, { records, relay }),
   };
 }
@@ -303,13 +308,13 @@ function buildRelay({ config, node, env }: Wiring, built: Built<'schemas' | 'rec
     topicDefaults,
     payloadChecks,
   });
-  const { keyedSends, component } = createKeyedSends(config, {
+  const keyed = createKeyedSends(config, {
     ...built.records.coordinatorDeps,
     access,
     relay,
     producerIds: built.records.services.producerIds,
   });
-  return { relay, leaders, keyedSends, component, offsets: new LogOffsets({ ...env, leaders }) };
+  return { relay, leaders, ...keyed, offsets: new LogOffsets({ ...env, leaders }) };
 }
 
 function buildGroupCoordinators({ config, node }: Wiring, built: Built<'records'>) {
@@ -396,6 +401,21 @@ function buildQueues(
     sharesOfLeaders,
   });
   return { queues, workers, workerDeps, sharesOfLeaders, shareSessions };
+}
+
+function buildJobNames({ config, node }: Wiring, built: Built<'relay' | 'shares' | 'queues'>) {
+  const { relay, keyedSends, nameWatchers, offsets } = built.relay;
+  const { queues, workerDeps } = built.queues;
+  return createJobNames(config, {
+    ...workerDeps,
+    brokerCalls: node.brokerCalls,
+    relay,
+    keyedSends,
+    nameWatchers,
+    offsets,
+    queues,
+    shareCoordinators: built.shares.coordinators,
+  });
 }
 
 function buildSchedules({ config, node, env }: Wiring, built: Built<'records' | 'relay'>) {
@@ -589,6 +609,8 @@ function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
     ...built.schemas.registry,
     backups: node.backups,
     schedules: built.schedules.schedules,
+    jobCalls: built.names.jobCalls,
+    namedSends: built.names.namedSends,
     mirrors,
     config,
     balancing,

@@ -377,6 +377,44 @@ describe('queues', () => {
     expect(await cancel(1)).toBe('cancelled');
   });
 
+  test('a job is sent, replaced, awaited and cancelled by its name', async () => {
+    await filled('trials', 1, 0);
+    const name = { topic: 'trials', jobId: 'anna/1 ü' };
+    const jobId = `jobId=${encodeURIComponent(name.jobId)}`;
+    const write = (query: string, ...values: string[]) =>
+      api.send(`POST /v1/topics/trials/records?${query}`, {
+        records: values.map((value) => ({ value })),
+      });
+    const send = async (value: string, more = '') =>
+      (await write(jobId + more, value)).json.receipts[0];
+    const post = (action: string, body: object) => api.ok(`POST /v1/queues/trial/${action}`, body);
+    const next = async () => (await post('take', { topic: 'trials', waitMs: 60_000 })).jobs[0];
+    const job = `GET /v1/queues/trial/job?topic=trials&${jobId}`;
+
+    expect((await api.send(job)).status).toBe(404);
+    expect(await send('a')).toMatchObject({ offset: 0, isRepeat: false });
+    expect(await send('b')).toMatchObject({ offset: 0, isRepeat: true });
+    expect(await send('c', '&replaceIn=trial')).toMatchObject({ offset: 1, replaced: 'waiting' });
+    expect(await api.ok(job)).toMatchObject({ partition: 0, offset: 1, state: 'waiting' });
+    expect(await post('cancel', name)).toMatchObject({ outcome: 'cancelled' });
+    expect(await send('d')).toMatchObject({ offset: 2, isRepeat: false });
+    const waiting = api.ok(`${job}&waitMs=20000`);
+    const { token, ...taken } = await next();
+    expect(taken).toMatchObject({ value: 'd', jobId: name.jobId });
+    await post('reject', { token, reason: 'no address' });
+    expect(await waiting).toMatchObject({ state: 'failed', error: 'no address' });
+    expect(await post('retry', name)).toMatchObject({ offset: 3, isRepeat: false });
+    expect(await api.ok(job)).toMatchObject({ offset: 3, state: 'waiting' });
+
+    const mistakes = [
+      write(jobId, 'one', 'two'),
+      write('replaceIn=trial', 'one'),
+      api.send(`${job}&partition=0&offset=0`),
+      api.send('POST /v1/queues/trial/cancel', { topic: 'trials', offset: 0 }),
+    ];
+    for (const { status } of await Promise.all(mistakes)) expect(status).toBe(400);
+  });
+
   test('a job is extended, released, rejected, traced, and sent back once', async () => {
     await filled('mails', 1, 3);
     await filled('failed', 2, 0);

@@ -104,6 +104,7 @@ function sample(
     broker: 1,
     partition: 0,
     offset: 0,
+    jobId: 'anna',
     delayMs: 1000,
     partitions: 2,
     replicas: [1],
@@ -112,10 +113,15 @@ function sample(
     records: [{ value: 1 }],
   };
   const query = parameters
-    .filter((one) => one.in === 'query' && one.required)
+    .filter(
+      (one) => one.in === 'query' && (one.required || (method === 'get' && one.name === 'jobId')),
+    )
     .map(({ name }) => `${name}=${values[name]}`);
   const schema = schemas[requestBody?.content['application/json'].schema.$ref.split('/').at(-1)];
-  const fields = [...(schema?.required ?? []), ...(schema?.properties.execute ? ['execute'] : [])];
+  const fields = [
+    ...(schema?.required ?? []),
+    ...['execute', 'jobId'].filter((name) => schema?.properties[name]),
+  ];
   const line = `${method.toUpperCase()} ${path.replaceAll(/\{(\w+)\}/g, (_, name) => values[name])}?${query.join('&')}`;
   return {
     operationId,

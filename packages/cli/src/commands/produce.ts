@@ -9,6 +9,7 @@ import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
 import { messageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { REPLACED_STATES, type ReplacedState } from '@relevo/domain/record-ids';
 import {
   action,
   integerBetween,
@@ -57,6 +58,8 @@ interface ProduceOptions extends EncodeOptions {
   readonly linger?: number;
   readonly deliverAt?: string;
   readonly id?: string;
+  readonly jobId?: string;
+  readonly replaceIn?: string;
   readonly receipts?: boolean;
 }
 
@@ -111,6 +114,13 @@ export function produceCommand(host: Host): Command {
         '--id <id>',
         'write nothing twice if the command is repeated within an hour; line 1 gets this id, line 2 ID#2, and so on',
       )
+      .addOption(
+        new Option(
+          '--job-id <name>',
+          'name the job, and add none while one has that name; line 2 gets NAME#2, and so on',
+        ).conflicts('id'),
+      )
+      .option('--replace-in <queue>', 'with --job-id: cancel the job with that name in this queue')
       .option('--receipts', 'print a token for each acknowledged record, for "verify receipt"')
       .action(action(host, produce)),
   );
@@ -159,7 +169,7 @@ async function produce(
     file: pathOption(given.file ?? '-', context.host.env),
   };
   const parse = recordParser(topic, options, encoders);
-  const recordOf = delayed(context.out, withIds(parse, options.id), options.deliverAt);
+  const recordOf = delayed(context.out, withIds(parse, options), options.deliverAt);
   const receipts = options.receipts === true ? new ReceiptPrinter(context.out) : undefined;
   if (receipts && options.acks === 'none')
     throw usageError('--receipts needs --acks all or leader');
@@ -243,13 +253,18 @@ async function produce(
 type InputRecord = Parameters<Producer['enqueue']>[0];
 type RecordParser = (line: Uint8Array, lineNumber: number) => InputRecord | undefined;
 
-/** Wraps a record parser, so that each record gets an id made from --id and its line number. */
-function withIds(parse: RecordParser, id: string | undefined): RecordParser {
-  if (id === undefined) return parse;
-  if (id === '') throw usageError('--id must not be empty');
+/** Wraps a record parser, so that each record gets an id or a name, made from the option and its line number. */
+function withIds(parse: RecordParser, { id, jobId, replaceIn }: ProduceOptions): RecordParser {
+  if (replaceIn !== undefined && jobId === undefined)
+    throw usageError('--replace-in needs --job-id');
+  const given = jobId ?? id;
+  if (given === undefined) return parse;
+  if (given === '') throw usageError(`${id === '' ? '--id' : '--job-id'} must not be empty`);
   return (line, lineNumber) => {
     const record = parse(line, lineNumber);
-    return record && { ...record, id: lineNumber === 1 ? id : `${id}#${lineNumber}` };
+    const own = lineNumber === 1 ? given : `${given}#${lineNumber}`;
+    if (jobId === undefined) return record && { ...record, id: own };
+    return record && { ...record, jobId: own, ...(replaceIn !== undefined && { replaceIn }) };
   };
 }
 
@@ -461,16 +476,18 @@ function readFailure(
 
 function report(
   context: CommandContext,
-  { topic, receipts, id }: ProduceOptions & { readonly topic: string },
+  { topic, receipts, id, jobId, replaceIn }: ProduceOptions & { readonly topic: string },
   tally: Tally,
   elapsedMs: number,
 ): ExitCode {
-  const { records, repeats, failures, error } = tally;
+  const { records, repeats, cancelled, replaced, failures, error } = tally;
   const rate = records / (elapsedMs / 1000);
   const result = {
     topic,
     records,
-    ...(id !== undefined && { repeats }),
+    ...((id ?? jobId) !== undefined && { repeats }),
+    ...(cancelled > 0 && { cancelled }),
+    ...(replaceIn !== undefined && { replaced }),
     failed: failures,
     elapsedMs: Math.round(elapsedMs),
     recordsPerS: rate,
@@ -479,7 +496,11 @@ function report(
   const summary =
     `${plural(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
     `${count(rate)} records/s` +
-    (repeats === 0 ? '' : `; ${plural(repeats, 'repeat')} left out`);
+    (repeats === 0 ? '' : `; ${plural(repeats, 'repeat')} left out`) +
+    (cancelled === 0 ? '' : `, ${count(cancelled)} of a cancelled job`) +
+    REPLACED_STATES.filter((state) => replaced[state] > 0)
+      .map((state) => `; replaced ${plural(replaced[state], `${state} job`)}`)
+      .join('');
   // With --receipts, the summary goes to stderr, so that stdout has only receipts.
   if (receipts === true) context.out.note(context.out.json ? JSON.stringify(result) : summary);
   else context.out.result(result, () => summary);
@@ -502,6 +523,9 @@ class Tally {
   records = 0;
   /** The number of records that an earlier send with the same id has written. `records` leaves them out. */
   repeats = 0;
+  /** The number of repeats whose id belongs to a cancelled job. */
+  cancelled = 0;
+  readonly replaced: Record<ReplacedState, number> = { waiting: 0, started: 0, finished: 0 };
   failures = 0;
   error: Error | undefined;
   /** The total size of the input lines that were read so far. */
@@ -520,6 +544,8 @@ class Tally {
       this.#onFailure();
       return;
     }
+    if (delivery.replaced !== undefined) this.replaced[delivery.replaced]++;
+    if (delivery.isCancelled === true) this.cancelled++;
     if (delivery.isRepeat === true) {
       this.repeats++;
       return;

@@ -1,7 +1,7 @@
 /** `relevo queue`: shows queues and their jobs, and controls them. */
 import { printableCopy } from '@relevo/base/printable';
 import { Command, Option } from 'commander';
-import { RelevoError, type Admin } from '@relevo/client';
+import { RelevoError, type Admin, type JobName, type JobReceipt } from '@relevo/client';
 import { LISTED_STATES } from '@relevo/domain/queue-headers';
 import type { ListedState } from '@relevo/domain/queue-headers';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
@@ -46,6 +46,11 @@ export function queueCommand(host: Host): Command {
   );
   const add = (usage: string, description: string): Command =>
     queue.command(usage).description(description);
+  const addForJob = (name: string, description: string): Command =>
+    add(`${name} <queue> <topic>`, description)
+      .argument('[partition]', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
+      .argument('[offset]', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
+      .option('--job-id <name>', 'the name of the job, in place of partition and offset');
   add('list', 'list the queues').action(action(host, listQueues));
   add('describe <queue...>', 'show workers, partitions and settings').action(
     action(host, describeQueues),
@@ -63,26 +68,22 @@ export function queueCommand(host: Host): Command {
     .addOption(new Option('--state <state>', 'only jobs in this state').choices(LISTED_STATES))
     .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 10)
     .action(action(host, peek));
-  add('job <queue> <topic>', 'show state, progress and result of one job')
-    .argument('<partition>', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
-    .argument('<offset>', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
+  addForJob('job', 'show state, progress and result of one job')
     .option(
       '--wait',
       'wait until the job is finished, at most a day; exit with 1 if it has failed or was cancelled',
     )
     .action(action(host, showJob));
-  add('cancel <queue> <topic>', 'cancel one job; exit with 1 if it had already finished')
-    .argument('<partition>', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
-    .argument('<offset>', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
-    .action(action(host, cancelJob));
+  addForJob('cancel', 'cancel one job; exit with 1 if it had already finished').action(
+    action(host, cancelJob),
+  );
   add('failed <queue>', 'list the jobs that have failed for good, with their errors, newest first')
     .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 100)
     .option('--skip <n>', 'leave out this many of the newest', integerBetween(0, 2 ** 31 - 1), 0)
     .action(action(host, listFailed));
-  add('retry <queue> <topic>', 'run one failed job again; a repeat makes no second copy')
-    .argument('<partition>', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
-    .argument('<offset>', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
-    .action(action(host, retryJob));
+  addForJob('retry', 'run one failed job again; a repeat makes no second copy').action(
+    action(host, retryJob),
+  );
   add(
     'redrive <queue>',
     'send the dead letters back as new jobs; the next call continues after them',
@@ -209,20 +210,34 @@ async function peek(
   decoder.finish();
 }
 
+type JobArguments<Options = object> = [
+  group: string,
+  topic: string,
+  partition: number | undefined,
+  offset: number | undefined,
+  options: Options & { jobId?: string },
+];
+
+function jobIn(...[, topic, partition, offset, { jobId }]: JobArguments): JobReceipt | JobName {
+  if (jobId !== undefined && partition === undefined) return { topic, jobId };
+  if (jobId === undefined && partition !== undefined && offset !== undefined)
+    return { topic, partition, offset };
+  throw usageError('name the job either by partition and offset, or with --job-id');
+}
+
+const labelOf = (job: JobReceipt | JobName): string =>
+  'jobId' in job
+    ? `job ${job.jobId} of ${job.topic}`
+    : `job ${job.offset} of ${job.topic}-${job.partition}`;
+
 async function showJob(
   { connect, out, signal }: CommandContext,
-  ...[group, topic, partition, offset, { wait = false }]: [
-    string,
-    string,
-    number,
-    number,
-    { wait?: boolean },
-  ]
+  ...given: JobArguments<{ wait?: boolean }>
 ): Promise<ExitCode> {
+  const [receipt, group, { wait = false }] = [jobIn(...given), given[0], given[4]];
   const { queues } = (await connect()).admin;
   // Check that the queue exists. With a mistyped name, the job's state would just stay "unknown".
   await queues.describe(group, { signal });
-  const receipt = { topic, partition, offset };
   const status = await (wait
     ? queues.waitForJob(group, receipt, { timeoutMs: DAY_MS, signal })
     : queues.job(group, receipt, { signal }));
@@ -238,14 +253,14 @@ const CANCELLATIONS = {
 
 async function cancelJob(
   { connect, out, signal }: CommandContext,
-  ...[group, topic, partition, offset]: [string, string, number, number]
+  ...given: JobArguments
 ): Promise<ExitCode> {
-  const receipt = { topic, partition, offset };
+  const [receipt, group] = [jobIn(...given), given[0]];
   const answer = await (await connect()).admin.queues.cancel(group, receipt, { signal });
   out.result(
     { group, ...receipt, ...answer },
     (shown) =>
-      `job ${offset} of ${shown.topic}-${partition} ${CANCELLATIONS[answer.outcome]}` +
+      `${labelOf(shown)} ${CANCELLATIONS[answer.outcome]}` +
       (answer.hasStartedQueue && answer.warning === undefined
         ? `\nqueue ${shown.group} had never read this partition: check its name`
         : ''),
@@ -256,14 +271,14 @@ async function cancelJob(
 
 async function retryJob(
   { connect, out, signal }: CommandContext,
-  ...[group, topic, partition, offset]: [string, string, number, number]
+  ...given: JobArguments
 ): Promise<void> {
-  const receipt = { topic, partition, offset };
+  const [receipt, group] = [jobIn(...given), given[0]];
   const copy = await (await connect()).admin.queues.retry(group, receipt, { signal });
   out.result(
     { group, ...copy },
-    (shown) =>
-      `job ${offset} of ${shown.topic}-${partition} ${copy.isRepeat ? 'was already retried' : 'runs again'} as job ${copy.offset}`,
+    () =>
+      `${labelOf(printableCopy(receipt))} ${copy.isRepeat ? 'was already retried' : 'runs again'} as job ${copy.offset}`,
   );
 }
 

@@ -667,5 +667,7 @@ const closedProducer = (outcomeUnknown: boolean): RelevoError =>
 function choosePartition({ view, sticky }: TopicState, record: PreparedRecord): number {
   const partition = namedPartition(view, record);
   if (partition !== undefined) return partition;
-  return record.key === null ? sticky.get(view) : keyedPartition(record.key, view.partitionCount);
+  // The sends of one name keep their order, because they go to one partition.
+  const key = record.key ?? (record.job && record.id);
+  return key === undefined ? sticky.get(view) : keyedPartition(key, view.partitionCount);
 }

@@ -10,9 +10,10 @@ import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { Fifo } from '@relevo/base/fifo';
 import { RpcError } from '@relevo/base/ports';
+import type { Logger } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
-import { SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
+import { CANCELLED_ID, REPLACED_STATES, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import type { RecordWithId, SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
@@ -25,7 +26,7 @@ import { keyHash } from './partitioner.ts';
 import { roughSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
-import type { UnsentRecords } from './producer-options.ts';
+import type { Receipt, UnsentRecords } from './producer-options.ts';
 
 /** The estimated memory of a queued record, without its key, value and headers. */
 const ENTRY_BYTES = 1024;
@@ -40,13 +41,15 @@ const REFUSALS: readonly RelevoErrorCode[] = [
   'INVALID_RECORD',
   'INVALID_TIMESTAMP',
   'MESSAGE_TOO_LARGE',
+  'POLICY_VIOLATION',
+  'GROUP_AUTHORIZATION_FAILED',
   'TOPIC_AUTHORIZATION_FAILED',
   'UNSUPPORTED_VERSION',
 ];
 
 interface Entry {
-  /** The record as it goes to the broker. Its `id` is empty if it has none. */
-  readonly record: RecordWithId & { readonly timestampMs: number };
+  /** The record as it goes to the broker. Its `id` is empty if it has none, and is its `jobId` if it has that. */
+  record: RecordWithId & { readonly timestampMs: number };
   readonly handle: SendHandle | undefined;
   readonly keyOrder: KeyOrder | undefined;
   isHeld: boolean;
@@ -138,6 +141,9 @@ export class IdWriter {
   add(prepared: PreparedRecord, handle: SendHandle | undefined, deadlineMs: number): void {
     const record = {
       id: prepared.id ?? '',
+      jobId: (prepared.job && prepared.id) ?? '',
+      replaceIn: prepared.job?.replaceIn ?? '',
+      revision: undefined,
       sendId: Math.floor(this.#context.ports.random.float() * Number.MAX_SAFE_INTEGER),
       key: copyOf(prepared.key),
       value: copyOf(prepared.value),
@@ -297,6 +303,7 @@ export class IdWriter {
       try {
         const outcomes = await this.#call(left, attempt);
         this.#lastError = undefined;
+        attempt = -1;
         left.forEach((entry, at) => this.#settle(entry, defined(outcomes[at], 'an outcome')));
       } catch (thrown) {
         const error = errorOf(this.#writer.name, thrown);
@@ -317,30 +324,45 @@ export class IdWriter {
     const view = attempt === 0 ? metadata.view.partition(topicId, partition) : undefined;
     const address = (view && metadata.leaderAddress(view)) ?? metadata.anyBroker.pick();
     for (const entry of entries) entry.attempts++;
-    const records = entries.map(({ record }) => record);
+    const records = entries.map(({ record }) => (record.jobId ? { ...record, id: '' } : record));
     const timeoutMs = Math.floor(deadlineMs * BROKER_TIMEOUT_SHARE);
     const request = { topic, records, receiptTokens, timeoutMs };
     const channel = connections.channel(address);
     return (await channel.call(ProduceService.sendOnce, request, { deadlineMs })).outcomes;
   }
 
-  #settle(entry: Entry, { receipt, isRepeat, error, message }: SendOnceOutcome): void {
+  #settle(entry: Entry, outcome: SendOnceOutcome): void {
     if (!this.#entries.has(entry)) return;
+    const { receipt, isRepeat, error, message, revision } = outcome;
     const { topic, name } = this.#writer;
+    if (receipt === undefined && error === 0) {
+      // The next call carries the record again, with the revision of the name that it is to change.
+      entry.record = { ...entry.record, revision };
+      entry.attempts--;
+      return;
+    }
     if (receipt === undefined) return this.#refuse(entry, brokerError(name, error, message));
     const { figures, ports, settings, deliver } = this.#context;
     this.#writtenMs = ports.clock.monotonicMs();
     const tookMs = this.#writtenMs - entry.deadlineMs + settings.deliveryTimeoutMs;
     figures.acknowledged(1, entry.bytes - ENTRY_BYTES, tookMs);
     const { partition, offset, leaderEpoch, timestampMs: timestamp, syncedOn, token } = receipt;
+    const ofJob = reportJob(topic, outcome, ports.logger);
     this.#remove(entry);
     if (entry.handle) {
       const written = { topic, partition, leaderEpoch, syncedOn, isRepeat, offset, timestamp };
-      entry.handle.resolve(token ? { ...written, token } : written);
+      entry.handle.resolve(Object.assign(token ? { ...written, token } : written, ofJob));
     } else {
       const common = { topic, partition, leaderEpoch, syncedOn, isRepeat };
       const tokens = token === undefined ? {} : { tokens: [token] };
-      deliver({ ...common, ...tokens, baseOffset: offset, recordCount: 1, error: undefined });
+      deliver({
+        ...common,
+        ...ofJob,
+        ...tokens,
+        baseOffset: offset,
+        recordCount: 1,
+        error: undefined,
+      });
     }
   }
 
@@ -381,10 +403,27 @@ function copyOf(field: FieldInput): Uint8Array | undefined {
   return typeof field === 'string' ? utf8Encode(field) : new Uint8Array(field);
 }
 
+/** Returns what a receipt says about the record's job, and logs what must not be overlooked. */
+function reportJob(
+  topic: string,
+  { isCancelled, replaced: text, message }: SendOnceOutcome,
+  logger: Logger,
+): Pick<Receipt, 'isCancelled' | 'replaced'> | undefined {
+  if (message !== '') logger.warn(message, { topic });
+  if (isCancelled) {
+    logger.warn(CANCELLED_ID, { topic });
+    return { isCancelled };
+  }
+  const replaced = REPLACED_STATES.find((state) => state === text);
+  return replaced && { replaced };
+}
+
 function errorOf(partition: string, cause: unknown): RelevoError {
-  const isOldBroker =
-    cause instanceof RpcError && cause.status === 'UNIMPLEMENTED' && cause.code === undefined;
-  if (!isOldBroker) return callError(partition, cause);
-  const message = 'a broker runs a version without record ids: upgrade all nodes first';
+  if (!(cause instanceof RpcError)) return callError(partition, cause);
+  // A broker that knows no `jobId` misses the record's `id`.
+  const lacksNames = cause.code === 'INVALID_REQUEST' && cause.message.includes('needs an id');
+  const lacksIds = cause.status === 'UNIMPLEMENTED' && cause.code === undefined;
+  if (!lacksNames && !lacksIds) return callError(partition, cause);
+  const message = `a broker runs a version without ${lacksIds ? 'record ids' : 'jobId'}: upgrade all nodes first`;
   return new RelevoError('UNSUPPORTED_VERSION', message, { cause });
 }

@@ -44,7 +44,10 @@ export interface PreparedRecord extends PartitionChoice, Keyed {
   readonly value: FieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
+  /** The record's `id` or `jobId`. */
   readonly id?: string | undefined;
+  /** Set if `id` is a `jobId`. `replaceIn` is empty unless the record is a replacement. */
+  readonly job?: { readonly replaceIn: string } | undefined;
   /** The topic's `defineTopic` definition, if any. It is needed to fill in the record's schema ids later. */
   readonly definition?: Topic | undefined;
   readonly trace?: TracedSubmit | undefined;
@@ -141,8 +144,7 @@ export class RecordPreparer<Key, Value> {
   prepare(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
     const record = this.prepareWithId(input, read);
     if (record.id === undefined) return record;
-    const message =
-      'a record in a transaction cannot have an "id", because an abort could not free the id again; leave it out, or use producer.send';
+    const message = `a record in a transaction cannot have ${record.job ? 'a "jobId"' : 'an "id"'}, because an abort could not free the id again; leave it out, or use producer.send`;
     throw new RelevoError('INVALID_ARGUMENT', message);
   }
 
@@ -185,13 +187,16 @@ export class RecordPreparer<Key, Value> {
     const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
     const all = deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp);
     if (all.length > 0 && this.#logger) warnOfEarlyDelivery(this.#logger, topic, all, timestamp);
+    const job =
+      input.jobId === undefined && input.replaceIn === undefined ? undefined : jobOf(input);
     return {
       topic,
       key: key === undefined || key === null ? null : field(this.#key, key, 'key'),
       value: value === undefined || value === null ? null : field(this.#value, value, 'value'),
       headers: all,
       timestamp,
-      id: input.id === undefined ? undefined : idOf(input),
+      id: job?.jobId ?? (input.id === undefined ? undefined : idOf(input)),
+      job,
       partition,
       choose: partition === undefined ? this.#chooser(input) : undefined,
       isForwarded: partition !== undefined && 'offset' in input,
@@ -270,6 +275,8 @@ const FIELDS: NamesOf<ProducerRecord<never, never>> = {
   timestamp: true,
   deliverAt: true,
   id: true,
+  jobId: true,
+  replaceIn: true,
 };
 
 /**
@@ -286,6 +293,8 @@ function isField(name: string): boolean {
     case 'timestamp':
     case 'deliverAt':
     case 'id':
+    case 'jobId':
+    case 'replaceIn':
     case 'offset':
     case 'leaderEpoch':
       return true;
@@ -314,18 +323,39 @@ function checkFields<Key, Value>(input: ProducerRecord<Key, Value>): void {
   if (partition !== undefined) wholeWithin('partition', partition, 0, PARTITION_MAX);
 }
 
-function idOf(input: { readonly id?: unknown }): string | undefined {
-  // A class may have a getter `id` for its own purposes. Earlier releases ignore it, and so does this.
-  if (!Object.prototype.propertyIsEnumerable.call(input, 'id')) return undefined;
-  const { id } = input;
+/** A class may have a getter `id` for its own purposes. Earlier releases ignore it, and so does this. */
+const ownField = (input: object, name: 'id' | 'jobId' | 'replaceIn'): unknown =>
+  Object.prototype.propertyIsEnumerable.call(input, name) ? Reflect.get(input, name) : undefined;
+
+function idOf(input: object): string | undefined {
+  const id = ownField(input, 'id');
+  return id === undefined ? undefined : checkedId('id', id);
+}
+
+function jobOf(input: object): { readonly jobId: string; readonly replaceIn: string } | undefined {
+  const [jobId, queue] = [ownField(input, 'jobId'), ownField(input, 'replaceIn')];
+  if (jobId === undefined && queue === undefined) return undefined;
+  if (jobId === undefined || ownField(input, 'id') !== undefined) {
+    const message =
+      jobId === undefined
+        ? '"replaceIn" needs the "jobId" of the job to replace'
+        : 'a record cannot have both "id" and "jobId"; the "jobId" alone makes it safe to send again';
+    throw new RelevoError('INVALID_ARGUMENT', message);
+  }
+  if (queue !== undefined && (typeof queue !== 'string' || queue === ''))
+    throw invalid('replaceIn', "the name of the queue, which is its workers' group", queue);
+  return { jobId: checkedId('jobId', jobId), replaceIn: queue ?? '' };
+}
+
+export function checkedId(name: 'id' | 'jobId', id: unknown): string {
   const text = typeof id === 'bigint' || Number.isSafeInteger(id) ? String(id) : id;
   if (typeof text !== 'string' || text === '' || text.length > RECORD_ID_LENGTH_MAX)
     throw invalid(
-      'id',
+      name,
       `a string of 1 to ${RECORD_ID_LENGTH_MAX} characters, or a whole number below 2^53`,
       id,
     );
-  return checkedText(text, 'id');
+  return checkedText(text, name);
 }
 
 function field<Data>(serializer: Serializer<Data, unknown>, data: Data, what: string): FieldInput {

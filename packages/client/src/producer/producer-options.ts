@@ -48,6 +48,17 @@ export interface ProducerRecord<Key, Value> {
    * number. Not in transactions. Default: none.
    */
   readonly id?: string | number | bigint;
+  /**
+   * The job's name in the topic, in place of `id`. Nothing is written while a job has the name, whatever its content and sender:
+   * until it is cancelled, or has been finished for an hour (a broker setting). Handlers see it, and `admin.queues` takes it in
+   * place of a receipt. Use 1 to 255 characters or a whole number. Not in transactions. Default: none.
+   */
+  readonly jobId?: string | number | bigint;
+  /**
+   * With `jobId`: the queue in which the job that has this name is cancelled. This record is then written in any case, and takes
+   * the name. Other readers of the topic see both records. It needs the right to cancel there. Default: none.
+   */
+  readonly replaceIn?: string;
 }
 
 export type { Receipt };
@@ -64,8 +75,10 @@ export type Delivery =
       readonly syncedOn: readonly number[];
       /** With the option `receiptTokens`, one token per record, for `admin.verifyReceipts`. */
       readonly tokens?: readonly string[];
-      /** Only for a record with an `id`, which is reported alone: whether another send has written it. */
+      /** Only for a record with an `id` or a `jobId`, which is reported alone: whether another send has written it. */
       readonly isRepeat?: boolean;
+      readonly isCancelled?: Receipt['isCancelled'];
+      readonly replaced?: Receipt['replaced'];
       readonly error: undefined;
     }
   | {

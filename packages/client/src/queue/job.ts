@@ -6,7 +6,12 @@ import { RENEW, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
 import { originOf } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
-import { DELAY_MAX_MS, JOB_CANCELLED, JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
+import {
+  DELAY_MAX_MS,
+  JOB_CANCELLED,
+  JOB_ERROR_LENGTH_MAX,
+  JOB_ID_HEADER,
+} from '@relevo/domain/queue-headers';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { checkNames, invalid } from '@relevo/client-connection/options';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
@@ -31,6 +36,8 @@ export interface ReleaseOptions {
  * `outcomeUnknown`.
  */
 export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRecord<Key, Value> {
+  /** The name that the sender has given to the job, if any. Retries and redrives keep it. */
+  readonly jobId: string | undefined;
   /** 1 for the first delivery. */
   readonly attempt: number;
   /**
@@ -92,6 +99,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   readonly key: Key;
   readonly value: Value;
   readonly headers: Job['headers'];
+  readonly jobId: string | undefined;
   readonly attempt: number;
   readonly #held: HeldJob;
   readonly #context: JobContext<Key, Value>;
@@ -109,6 +117,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     this.key = context.key.deserialize(bufferOf(record.key) ?? null);
     this.value = context.value.deserialize(bufferOf(record.value) ?? null);
     this.headers = record.headers.map(({ key, value }) => [key, value ?? null]);
+    this.jobId = bufferOf(record.headers.findLast(isJobId)?.value)?.toString();
     this.attempt = held.attempt;
     this.#held = held;
     this.#context = context;
@@ -240,6 +249,8 @@ export const errorText = (error: unknown): string | undefined =>
 /** Wraps the bytes in a Buffer without copying them. */
 export const bufferOf = (bytes: Uint8Array | undefined): Buffer | undefined =>
   bytes === undefined ? undefined : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+
+const isJobId = ({ key }: { readonly key: string }): boolean => key === JOB_ID_HEADER;
 
 function checkedDelay(delayMs: number): number {
   if (typeof delayMs === 'number' && delayMs >= 0 && delayMs <= DELAY_MAX_MS)

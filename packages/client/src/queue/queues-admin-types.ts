@@ -79,6 +79,12 @@ export interface JobReceipt extends TopicPartition {
   readonly offset: number;
 }
 
+/** Identifies a job by the name that it was sent with. Calls reject with RESOURCE_NOT_FOUND if no job has it. */
+export interface JobName {
+  readonly topic: string;
+  readonly jobId: string | number | bigint;
+}
+
 /**
  * - `unknown`: the queue has never read the partition, or the log does not reach the offset.
  * - `accepted`: with a result. `failed`: rejected, or out of attempts. `cancelled`: by `admin.queues.cancel`.

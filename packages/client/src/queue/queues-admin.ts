@@ -5,7 +5,7 @@ import type { RetryPolicy } from '@relevo/base/retry';
 import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import { LISTED_STATES } from '@relevo/domain/queue-headers';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
-import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
+import type { GetJobRequest, QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
@@ -26,6 +26,7 @@ import { checkGroup, checkReset } from '../groups-admin-options.ts';
 import type { OffsetReset } from '../groups-admin-options.ts';
 import { GroupsAdmin } from '../groups-admin.ts';
 import type { Call, ListedGroups, ResetOffset } from '../groups-admin.ts';
+import { checkedId } from '../producer/prepared-record.ts';
 import { bufferOf } from './job.ts';
 import { TIMEOUT_MS, withRecords } from './job-records.ts';
 import type { RecordsDeps } from './job-records.ts';
@@ -36,6 +37,7 @@ import type {
   FailedJobs,
   FailedJobsQuery,
   JobCancellation,
+  JobName,
   JobReceipt,
   JobState,
   JobStatus,
@@ -151,26 +153,26 @@ export class QueuesAdmin {
   /** Returns a job's state, progress, and its result as the serializer `result` reads it. */
   job<Result>(
     group: string,
-    receipt: JobReceipt,
+    receipt: JobReceipt | JobName,
     options: ResultLookup<Result>,
   ): Promise<ResultStatus<Result>>;
   /**
-   * Returns a job's state, progress and result. `receipt` is what `producer.send` returned for the job.
+   * Returns a job's state, progress and result. `receipt` is what `producer.send` returned for the job, or `{ topic, jobId }`.
    * After a retry or a redrive, the status and its `offset` are those of the job's newest copy.
    */
-  job(group: string, receipt: JobReceipt, options?: AdminCallOptions): Promise<JobStatus>;
+  job(group: string, receipt: JobReceipt | JobName, options?: AdminCallOptions): Promise<JobStatus>;
   async job(
     group: string,
-    receipt: JobReceipt,
+    receipt: JobReceipt | JobName,
     options: Partial<ResultLookup<unknown>> = {},
   ): Promise<ResultStatus<unknown>> {
     checkCall('call of queues.job', options, { result: true });
     checkMethods('result', options.result, ['deserialize']);
-    const { topic, partition, offset } = checkedReceipt(receipt);
-    const what = `looking up job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
-    const request = { group, topic, partition, offset };
+    const { asked, label } = askedJob(receipt);
+    const what = `looking up ${label} in queue "${checkGroup(group)}"`;
+    const request = { group, ...asked };
     const status = await this.#call(methods.getJob, request, what, options);
-    return withResult(statusOf(topic, partition, status), options.result);
+    return withResult(statusOf(asked.topic, asked.partition, status), options.result);
   }
 
   /**
@@ -179,13 +181,15 @@ export class QueuesAdmin {
    */
   async cancel(
     group: string,
-    receipt: JobReceipt,
+    receipt: JobReceipt | JobName,
     options: AdminCallOptions = {},
   ): Promise<JobCancellation> {
     checkCall('call of queues.cancel', options);
-    const { topic, partition, offset } = checkedReceipt(receipt);
-    const what = `cancelling job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
-    const request = { group, topic, partition, offset };
+    const { asked, label } = askedJob(receipt);
+    const what = `cancelling ${label} in queue "${checkGroup(group)}"`;
+    // The call names the job's place too, or its repeat could cancel a newer job with that name.
+    const { partition, offset } = asked.jobId ? await this.job(group, receipt, options) : asked;
+    const request = { group, ...asked, partition, offset };
     const { outcome, hasStartedQueue, warning } = await this.#call(
       methods.cancelJob,
       request,
@@ -204,18 +208,21 @@ export class QueuesAdmin {
 
   /**
    * Runs a failed job again, as a copy in its partition. A job gets only one copy, so the call is safe
-   * to repeat; if the copy fails too, retry that. Rejects with INVALID_RECORD_STATE if the job has not
+   * to repeat; if the copy fails too, retry that. A name means the newest copy. Rejects with INVALID_RECORD_STATE if the job has not
    * failed, and with RESOURCE_NOT_FOUND if its record is gone.
    */
   async retry(
     group: string,
-    receipt: JobReceipt,
+    receipt: JobReceipt | JobName,
     options: AdminCallOptions = {},
   ): Promise<RetriedJob> {
     checkCall('call of queues.retry', options);
-    const { topic, partition, offset } = checkedReceipt(receipt);
-    const what = `retrying job ${offset} of ${topic}-${partition} in queue "${checkGroup(group)}"`;
-    const request = { group, topic, partition, offset };
+    const { asked, label } = askedJob(receipt);
+    const what = `retrying ${label} in queue "${checkGroup(group)}"`;
+    const { topic, partition, offset } = asked.jobId
+      ? await this.job(group, receipt, options)
+      : asked;
+    const request = { group, topic, partition, offset, jobId: undefined };
     const copy = await this.#call(methods.retryJob, request, what, options).catch(
       (error: unknown) => explainOldBroker(error, 'retry a job'),
     );
@@ -237,14 +244,14 @@ export class QueuesAdmin {
   /** Waits until the job is finished, and reads its result with the serializer `result`. */
   waitForJob<Result>(
     group: string,
-    receipt: JobReceipt,
+    receipt: JobReceipt | JobName,
     options: ResultWait<Result>,
   ): Promise<ResultStatus<Result>>;
   /** Polls until the job is `accepted`, `failed`, `cancelled` or `done`. Rejects with TIMED_OUT; the job stays in the queue then. */
-  waitForJob(group: string, receipt: JobReceipt, options?: JobWait): Promise<JobStatus>;
+  waitForJob(group: string, receipt: JobReceipt | JobName, options?: JobWait): Promise<JobStatus>;
   async waitForJob(
     group: string,
-    receipt: JobReceipt,
+    receipt: JobReceipt | JobName,
     { onChange, ...options }: JobWait = {},
   ): Promise<JobStatus> {
     checkCall('call of queues.waitForJob', options, { result: true });
@@ -285,7 +292,8 @@ export class QueuesAdmin {
     wholeWithin('limit', limit, 1, 1000);
     if (only !== undefined) text('topic', only);
     if (state !== undefined) oneOf('state', state, LISTED_STATES);
-    if (after !== undefined) checkedReceipt(after);
+    if (after !== undefined && askedJob(after).asked.jobId !== undefined)
+      throw invalid('after', 'a job with { topic, partition, offset }', after);
     const { partitions, settings } = await this.describe(group, options);
     if (only !== undefined && partitions.every(({ topic }) => topic !== only)) {
       const message = `queue "${group}" has never read the topic "${only}"; describe the queue to see its topics`;
@@ -388,15 +396,29 @@ function firstOffsetAfter(last: JobReceipt, topic: string, partition: number): n
   return last.offset + 1;
 }
 
-function checkedReceipt(receipt: JobReceipt): JobReceipt {
-  if (typeof receipt !== 'object' || receipt === null) {
-    throw invalid('the receipt', 'an object with { topic, partition, offset }', receipt);
+/** Returns the fields of a request about one job, and words for it. A delivered job has both forms, and means itself. */
+function askedJob(job: JobReceipt | JobName): {
+  asked: Omit<GetJobRequest, 'group'>;
+  label: string;
+} {
+  if (typeof job !== 'object' || job === null) {
+    const forms = 'an object with { topic, partition, offset } or { topic, jobId }';
+    throw invalid('the receipt', forms, job);
   }
-  text('the topic of the receipt', receipt.topic);
-  wholeWithin('the partition of the receipt', receipt.partition, 0, 2 ** 31 - 1);
-  wholeWithin('the offset of the receipt', receipt.offset, 0, Number.MAX_SAFE_INTEGER);
-  return receipt;
+  const topic = text('the topic of the receipt', job.topic);
+  if (isName(job)) {
+    const jobId = checkedId('jobId', job.jobId);
+    // An older broker ignores the name. It refuses this offset, where it would act on the job at 0.
+    const asked = { topic, partition: 0, offset: -1, jobId };
+    return { asked, label: `job ${JSON.stringify(jobId)} of ${topic}` };
+  }
+  const partition = wholeWithin('the partition of the receipt', job.partition, 0, 2 ** 31 - 1);
+  const offset = wholeWithin('the offset of the receipt', job.offset, 0, Number.MAX_SAFE_INTEGER);
+  const asked = { topic, partition, offset, jobId: undefined };
+  return { asked, label: `job ${offset} of ${topic}-${partition}` };
 }
+
+const isName = (job: JobReceipt | JobName): job is JobName => 'jobId' in job && !('offset' in job);
 
 const statusOf = (
   topic: string,
@@ -404,8 +426,8 @@ const statusOf = (
   { isCancelled, ...status }: QueueJobStatus,
 ): JobStatus => ({
   topic,
-  partition,
   ...status,
+  partition: status.partition ?? partition,
   state: isCancelled ? 'cancelled' : (STATES.find((state) => state === status.state) ?? 'unknown'),
   progress: bufferOf(status.progress),
   result: bufferOf(status.result),

@@ -32,6 +32,8 @@ export const ROUTES = {
   listQueues: ['GET', '/v1/queues'],
   describeQueue: ['GET', '/v1/queues/{queue}'],
   retryJob: ['POST', '/v1/queues/{queue}/retry'],
+  getJob: ['GET', '/v1/queues/{queue}/job'],
+  cancelJob: ['POST', '/v1/queues/{queue}/cancel'],
   peekJobs: ['GET', '/v1/queues/{queue}/jobs'],
   alterQueueSettings: ['PATCH', '/v1/queues/{queue}/settings'],
   deleteQueue: ['DELETE', '/v1/queues/{queue}'],

@@ -14,7 +14,7 @@ const CANCELLED_MAX = 10_000;
 /** Cancels the job at `offset`. Returns false if it was already finished or cancelled. Throws an ApiError at the limit. */
 export function markCancelled(jobs: UnfinishedJobs, offset: number): boolean {
   const { cancelled } = jobs;
-  const { state } = jobs.statusOf(offset, Infinity);
+  const { state, deliveryCount } = jobs.statusOf(offset, Infinity);
   if (state === 'done' || state === 'failed' || jobs.isCancelled(offset)) return false;
   if (offset >= jobs.endOffset && cancelled.length >= CANCELLED_MAX) {
     const message = `the partition already has ${CANCELLED_MAX} cancelled jobs that the queue has not reached: let the workers catch up, or skip the backlog with a reset`;
@@ -26,7 +26,7 @@ export function markCancelled(jobs: UnfinishedJobs, offset: number): boolean {
     0,
     offset,
   );
-  jobs.reportCancellation(offset, 'cancelling');
+  jobs.reportCancellation(offset, 'cancelling', deliveryCount);
   jobs.changed();
   return true;
 }

@@ -154,7 +154,7 @@ export class JobNotes {
       stored[KIND.failed] !== undefined || offset <= this.#forgottenUpTo(storeId);
     return {
       state: accepted ? 'accepted' : failed ? 'failed' : 'done',
-      deliveryCount: (accepted ?? failed)?.deliveryCount ?? 0,
+      deliveryCount: (accepted ?? failed ?? notes[KIND.cancelled])?.deliveryCount ?? 0,
       isCancelled,
       mayHaveFailed: (mayHaveFailed && !hasOutcome) || undefined,
       progress: notes[KIND.progress]?.data,
@@ -344,8 +344,8 @@ const forgottenKey = (storeId: string): ShareJobNoteKey => ({
 });
 
 function apply(event: JobEvent, notes: NotesOfJob, wallMs: number, retentionMs: number): void {
-  const { deliveryCount } = event;
   const type = event.cancellation ?? event.type;
+  const { deliveryCount } = (type === 'cancelled' && notes[KIND.cancelling]) || event;
   const data =
     type === 'failed'
       ? (lastErrorIn(notes)?.data ?? (notes[KIND.rejected] ? NO_REASON : NO_ERROR))

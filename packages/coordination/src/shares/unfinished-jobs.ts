@@ -47,8 +47,12 @@ export class UnfinishedJobs {
   }
 
   /** Queues the news that a job is cancelled. Undefined takes an earlier cancellation back. */
-  reportCancellation(offset: number, cancellation: JobEvent['cancellation']): void {
-    this.#events.push({ type: 'done', offset, deliveryCount: 0, cancellation });
+  reportCancellation(
+    offset: number,
+    cancellation: JobEvent['cancellation'],
+    deliveryCount = 0,
+  ): void {
+    this.#events.push({ type: 'done', offset, deliveryCount, cancellation });
     this.#eventBytes += EVENT_BYTES;
   }
 

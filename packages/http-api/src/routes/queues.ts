@@ -7,6 +7,7 @@ import {
   flag,
   index,
   job,
+  jobId,
   name,
   nothing,
   number,
@@ -22,6 +23,13 @@ import type { Route } from '../route.ts';
 import { missingBrokers, report } from './groups.ts';
 
 const held = { queue: name, token: string.describe('From the job. It works on any broker.') };
+const oneJob = {
+  queue: name,
+  topic: name,
+  partition: index.optional(),
+  offset: offset.optional(),
+  jobId: jobId.optional().describe('The name of the job, in place of `partition` and `offset`.'),
+};
 const stored = text.max(JOB_RESULT_BYTES_MAX).optional().describe('Up to 16 KiB as UTF-8.');
 const lockMs = number.describe('Finish or extend the job within this time.');
 const settings = z.array(
@@ -61,6 +69,7 @@ export const QUEUE_ROUTES = {
           token: string,
           attempt: number,
           lockMs,
+          jobId: string.optional(),
           origin: string.describe(
             'An idempotency key. It stays the same when the job is retried or redriven.',
           ),
@@ -109,11 +118,21 @@ export const QUEUE_ROUTES = {
     input: z.strictObject({ ...held, delayMs: offset.max(DELAY_MAX_MS) }),
     output: nothing,
   },
+  getJob: {
+    method: 'GET',
+    path: '/v1/queues/{queue}/job',
+    summary: 'State, progress and result of one job',
+    input: z.strictObject({
+      ...oneJob,
+      waitMs: waitMs.describe('How long to wait until the job is finished.'),
+    }),
+    output: job.extend({ partition: number }),
+  },
   cancelJob: {
     method: 'POST',
     path: '/v1/queues/{queue}/cancel',
     summary: 'A waiting or delayed job never runs. The worker of a running one is told to stop',
-    input: z.strictObject({ queue: name, topic: name, partition: index, offset }),
+    input: z.strictObject(oneJob),
     output: z.object({
       outcome: z
         .enum(['cancelled', 'running', 'finished'])
@@ -128,7 +147,7 @@ export const QUEUE_ROUTES = {
     method: 'POST',
     path: '/v1/queues/{queue}/retry',
     summary: 'Write a failed job to its partition again. A repeat returns the same copy',
-    input: z.strictObject({ queue: name, topic: name, partition: index, offset }),
+    input: z.strictObject(oneJob),
     output: z.object({
       partition: number,
       offset: number.describe('Of the copy.'),

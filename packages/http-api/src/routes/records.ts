@@ -1,3 +1,4 @@
+import { REPLACED_STATES } from '@relevo/domain/record-ids';
 import { z } from 'zod';
 import { RECORDS_MAX, SCAN_MAX_MS } from '../limits.ts';
 import {
@@ -6,6 +7,7 @@ import {
   flag,
   ids,
   index,
+  jobId,
   job,
   name,
   newRecord,
@@ -54,6 +56,12 @@ export const RECORD_ROUTES = {
       raw: flag.describe('The body is one value, whatever its type.'),
       key: short.optional().describe('For a raw body.'),
       partition: index.optional().describe('For records that name none.'),
+      jobId: jobId
+        .optional()
+        .describe('The name of the only record. Nothing is written while a job has that name.'),
+      replaceIn: name
+        .optional()
+        .describe('With `jobId`: cancel the job with that name in this queue, and write this one.'),
       tokens: flag.describe('Add a token for `relevo verify receipt` to each receipt.'),
       encode: flag.describe(
         'Encode JSON with the latest schemas of the subjects TOPIC-key and TOPIC-value.',
@@ -78,6 +86,11 @@ export const RECORD_ROUTES = {
             timestamp: number,
             syncedOn: ids,
             token: string.optional(),
+            isRepeat: boolean.optional().describe('With `jobId`: this is the job of another send.'),
+            replaced: z
+              .enum(REPLACED_STATES)
+              .optional()
+              .describe('With `replaceIn`: what the earlier job was. `waiting`: it never runs.'),
           })
           .meta({ title: 'Receipt' }),
       ),

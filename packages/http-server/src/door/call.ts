@@ -6,6 +6,8 @@ import type { CheckedInput, Output, RouteName, Routes } from '@relevo/http-api/a
 import type { Mirrors } from '@relevo/mirrors/create-mirrors';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { JobCalls } from '@relevo/queues/names/job-calls';
+import type { NamedSends } from '@relevo/queues/names/named-sends';
 import type { Schedules } from '@relevo/queues/schedules/schedules';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -41,6 +43,8 @@ export interface HttpDoorDeps
   readonly fetchBudget: FetchBudget;
   readonly schedules: Schedules;
   readonly queues: QueueAdmin;
+  readonly jobCalls: JobCalls;
+  readonly namedSends: NamedSends;
   readonly transactionAdmin: TransactionAdmin;
 }
 

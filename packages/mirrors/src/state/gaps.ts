@@ -11,7 +11,7 @@ import { readQueues, scheduleGaps, sessionGaps } from './inexact-state.ts';
 const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
 /** HTTP idempotency keys are stored hashed with the topic id. Topic ids differ here, so copies would not match. */
 const KEYS_STAY =
-  'record ids and HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here';
+  'record ids and HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here, and the jobId of a job is free again';
 
 /** Warns of state that is not mirrored: HTTP idempotency keys, and MQTT state that the mirror may not read. */
 export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [

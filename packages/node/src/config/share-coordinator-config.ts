@@ -1,6 +1,6 @@
 /** The settings of share coordinators. They have Kafka's names if Kafka has them. */
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
-import { GIB, KIB, MIB, integer } from './setting-types.ts';
+import { GIB, KIB, MIB, integer, milliseconds } from './setting-types.ts';
 import type { SettingRows } from './setting-types.ts';
 
 export const shareCoordinatorRows = {
@@ -25,5 +25,15 @@ export const shareCoordinatorRows = {
       'The memory for results, progress and errors of jobs, per partition of ' +
       '`__share_group_state`. Each needs 512 bytes besides its data. Above this limit the oldest ' +
       'are deleted.',
+  },
+  'share.job.names.retention.ms': {
+    schema: milliseconds(1000).default(3_600_000),
+    text: 'For at least this long, a job keeps its `jobId` after all queues of its topic have finished it.',
+  },
+  'share.job.names.max.bytes': {
+    schema: integer(KIB, GIB).default(256 * MIB),
+    text:
+      'The memory for the names of jobs in each of the three partitions of `__relevo_idempotency`. ' +
+      'Above it, new names are refused.',
   },
 } satisfies SettingRows;

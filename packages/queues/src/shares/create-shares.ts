@@ -96,6 +96,7 @@ export function createShares(
     failed: (query) => admin.failed(query),
     describe: (group) => admin.describe(group),
     status: (group, at, offset) => admin.status(group, at, offset),
+    statuses: (group, at, offsets) => admin.statuses(group, at, offsets),
     peek: (group, at, limit, selection) => admin.peek(group, at, limit, selection),
     link: (links) => admin.link(links),
     reset: (group, starts) => admin.reset(group, starts),

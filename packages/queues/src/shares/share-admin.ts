@@ -80,6 +80,10 @@ export class ShareAdmin {
     return job ?? UNKNOWN_JOB;
   }
 
+  statuses(group: string, at: PartitionAddress, offsets: readonly number[]): Promise<PeekedJob[]> {
+    return this.#jobs({ ...idOf(group, at), offsets });
+  }
+
   async cancel(group: string, at: PartitionAddress, offset: number): Promise<JobStatus> {
     checkOffset(offset);
     await this.#call(group, 'admitCancellation', { group });
@@ -162,11 +166,19 @@ export class ShareAdmin {
   async #jobs(question: ShareQuery): Promise<PeekedJob[]> {
     if (!(await this.#hasState())) return [];
     const { jobs } = await this.#withRetries(() => this.#ask(this.#inspect, question));
-    return this.#withHistories(idOf(question.group, question), jobs);
+    return this.#withHistories(
+      idOf(question.group, question),
+      jobs,
+      question.offsets !== undefined,
+    );
   }
 
-  /** Adds what the share coordinator has stored about each job. */
-  async #withHistories(id: SharePartitionId, jobs: readonly PeekedJob[]): Promise<PeekedJob[]> {
+  /** Adds what the share coordinator has stored about each job. `marksRunning` sets `isCancelled` for unfinished ones too. */
+  async #withHistories(
+    id: SharePartitionId,
+    jobs: readonly PeekedJob[],
+    marksRunning = false,
+  ): Promise<PeekedJob[]> {
     const found: PeekedJob[] = [];
     while (found.length < jobs.length) {
       const some = jobs.slice(found.length, found.length + HISTORIES_PER_CALL_MAX);
@@ -190,6 +202,7 @@ export class ShareAdmin {
           progress: job.state === 'done' ? undefined : progress,
           error,
           copy,
+          ...(marksRunning && { isCancelled }),
           ...(job.state === 'done' && {
             state,
             deliveryCount,
@@ -217,7 +230,7 @@ export class ShareAdmin {
     const { stall } = share;
     // Wait until the state is replicated, so that nobody learns of a change that could be lost.
     throwIfRefused(await share.stored());
-    const isForFigures = question.offset === undefined && question.limit === undefined;
+    const isForFigures = (question.offset ?? question.offsets ?? question.limit) === undefined;
     if (isForFigures && stall !== undefined && view.figures !== undefined) {
       const key = await share.keyOf(stall.offset);
       return { ...view, figures: { ...view.figures, stall: { ...stall, key } } };
@@ -259,13 +272,14 @@ export class ShareAdmin {
 
 function viewOf(
   jobs: UnfinishedJobs,
-  { offset: asked, limit = 0, from, state }: ShareQuery,
+  { offset: asked, offsets: several, limit = 0, from, state }: ShareQuery,
   highWatermark: number,
 ): LeaderView {
   const offsets =
-    asked === undefined
+    several ??
+    (asked === undefined
       ? jobs.firstOffsets(Math.max(0, limit), highWatermark, from, state)
-      : [asked];
+      : [asked]);
   return {
     figures: {
       startOffset: jobs.startOffset,

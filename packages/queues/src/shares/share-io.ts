@@ -97,6 +97,9 @@ export interface ShareIo {
 
   status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
 
+  /** Like `status`, but `isCancelled` is also set for a job that still runs. Empty if the group has no state here. */
+  statuses(group: string, at: PartitionAddress, offsets: readonly number[]): Promise<JobStatus[]>;
+
   /** Cancels a job unless it is finished. Returns the job's status after that, once the change is replicated. */
   cancel(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
 

@@ -2,7 +2,6 @@
 import type { Component } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import type { RecordIdsDeps } from '@relevo/services/relay/record-ids';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { adminRoutes } from './admin-door.ts';
 import type { AdminDoorDeps } from './admin-door.ts';
@@ -17,6 +16,7 @@ import type { MetadataDoorDeps } from './metadata-door.ts';
 import { movesRoutes } from './moves-door.ts';
 import type { MovesDoorDeps } from './moves-door.ts';
 import { plainRoutes } from './plain-door.ts';
+import type { PlainDoorDeps } from './plain-door.ts';
 import { ProduceDoor } from './produce-door.ts';
 import type { ProduceDoorDeps } from './produce-door.ts';
 import { securityRoutes } from './security-door.ts';
@@ -48,7 +48,7 @@ export function metadataOverGrpc(
 }
 
 /** Creates a broker's gRPC services for producing and fetching, both as encoded batches and as single records. */
-export function recordsOverGrpc(deps: ProduceDoorDeps & FetchDoorDeps & RecordIdsDeps): Component {
+export function recordsOverGrpc(deps: ProduceDoorDeps & FetchDoorDeps & PlainDoorDeps): Component {
   const produce = new ProduceDoor(deps);
   const fetch = new FetchDoor(deps);
   return {

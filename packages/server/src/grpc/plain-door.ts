@@ -3,12 +3,12 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
 import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
+import type { NamedOutcome, NamedSends } from '@relevo/queues/names/named-sends';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
+import type { SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
-import { sendOnce } from '@relevo/services/relay/record-ids';
-import type { RecordIdsDeps } from '@relevo/services/relay/record-ids';
 import { ReadError } from '@relevo/services/relay/records';
 import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
@@ -21,21 +21,28 @@ const STATUSES = {
   tooLarge: 'RESOURCE_EXHAUSTED',
 } as const;
 
-export const plainRoutes = (deps: RecordIdsDeps): Route[] => [
+export interface PlainDoorDeps {
+  readonly relay: Relay;
+  readonly namedSends: NamedSends;
+}
+
+export const plainRoutes = (deps: PlainDoorDeps): Route[] => [
   route(ProduceService.send, async (request, context) => ({
     receipts: await deps.relay.send(grpcCaller(context), request),
   })),
   route(ProduceService.sendOnce, async (request, context) => ({
-    outcomes: (await sendOnce(deps, grpcCaller(context), request)).map((one) =>
-      sendOnceOutcome(
-        one instanceof ApiError ? { error: ERRORS[one.code].number, message: one.message } : one,
-      ),
-    ),
+    outcomes: (await deps.namedSends.send(grpcCaller(context), request)).map(outcomeMessage),
   })),
   route(FetchService.consume, (request, stream, context) =>
     openConsume(deps.relay, grpcCaller(context), request, stream),
   ),
 ];
+
+function outcomeMessage(one: NamedOutcome): SendOnceOutcome {
+  if (one instanceof ApiError)
+    return sendOnceOutcome({ error: ERRORS[one.code].number, message: one.message });
+  return sendOnceOutcome('receipt' in one ? { ...one, message: one.warning ?? '' } : one);
+}
 
 export function openConsume(
   relay: Relay,

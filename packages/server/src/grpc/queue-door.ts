@@ -5,6 +5,7 @@ import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { JobRetries } from '@relevo/http-server/inspection/job-retries';
 import type { Component } from '@relevo/node/component';
+import type { JobCalls } from '@relevo/queues/names/job-calls';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { Work } from '@relevo/queues/services/relayed-worker';
 import type { Workers } from '@relevo/queues/services/workers';
@@ -18,6 +19,7 @@ export interface QueueDoorDeps {
   readonly groupService: GroupService;
   readonly queues: QueueAdmin;
   readonly jobRetries: JobRetries;
+  readonly jobCalls: JobCalls;
   readonly workers: Workers;
   readonly work: Work;
 }
@@ -38,6 +40,7 @@ const adminRoutes = ({
   groupService,
   queues,
   jobRetries,
+  jobCalls,
 }: Omit<QueueDoorDeps, 'workers' | 'work'>): Route[] => [
   route(methods.listQueues, async ({ states }, context) => {
     const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
@@ -72,22 +75,28 @@ const adminRoutes = ({
     jobs: (await queues.peek(grpcCaller(context), request)).map(statusMessage),
     canSelect: queues.copies.areSupported,
   })),
-  route(methods.retryJob, (request, context) => jobRetries.retry(grpcCaller(context), request)),
+  route(methods.retryJob, async (request, context) => {
+    const caller = grpcCaller(context);
+    return jobRetries.retry(caller, await jobCalls.locate(caller, request));
+  }),
   route(methods.linkCopies, async (request, context) => {
     await queues.linkCopies(grpcCaller(context), request);
     return {};
   }),
-  route(methods.cancelJob, (request, context) => queues.cancel(grpcCaller(context), request)),
+  route(methods.cancelJob, (request, context) => jobCalls.cancel(grpcCaller(context), request)),
   route(methods.listFailedJobs, (request, context) => queues.failed(grpcCaller(context), request)),
   route(methods.getJob, async (request, context) =>
-    statusMessage(await queues.job(grpcCaller(context), request)),
+    statusMessage(await jobCalls.job(grpcCaller(context), request)),
   ),
 ];
 
-function statusMessage(job: JobStatus & { readonly offset: number }): QueueJobStatus {
+function statusMessage(
+  job: JobStatus & { readonly offset: number; readonly partition?: number },
+): QueueJobStatus {
   const { offset, state, deliveryCount: attempts, member: holder, progress, result, error } = job;
   const deliverAtMs = job.deliverAtMs === undefined ? undefined : Math.ceil(job.deliverAtMs);
   return {
+    partition: job.partition,
     offset,
     state,
     attempts,

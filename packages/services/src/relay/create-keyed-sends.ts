@@ -3,6 +3,8 @@ import { brokerId } from '@relevo/base/ids';
 import { HTTP_LEVEL } from '@relevo/controller/features';
 import { KeyShard } from '@relevo/coordination/idempotency/key-shard';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import { NameShard } from '@relevo/coordination/idempotency/name-shard';
+import type { StoredNames } from '@relevo/coordination/idempotency/name-shard';
 import type { Component } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
@@ -12,18 +14,34 @@ import { KeyedSends } from './keyed-sends.ts';
 import type { KeyedSendsDeps } from './keyed-sends.ts';
 import { PlanSwaps } from './plan-swaps.ts';
 
+/** How often the names of jobs are looked at within their retention time. */
+const NAME_CHECKS = 4;
+
+/** The coordinators of idempotency keys also store the names of jobs. Each watcher gets those on this broker now and then. */
+export type NameWatchers = Set<(names: StoredNames) => void>;
+
 export function createKeyedSends(
   config: NodeConfig,
   deps: CoordinatorsDeps & Omit<KeyedSendsDeps, 'keys' | 'swaps'>,
-): { readonly keyedSends: KeyedSends; readonly component: Component } {
-  const keys = keyCoordinators(config, deps);
+): {
+  readonly keyedSends: KeyedSends;
+  readonly nameWatchers: NameWatchers;
+  readonly component: Component;
+} {
+  const watchers: NameWatchers = new Set();
+  const keys = keyCoordinators(config, deps, watchers);
   return {
     keyedSends: new KeyedSends({ ...deps, keys, swaps: new PlanSwaps({ ...deps, keys }) }),
+    nameWatchers: watchers,
     component: { name: 'idempotency keys', stop: () => keys.stop() },
   };
 }
 
-function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinators<KeyCalls> {
+function keyCoordinators(
+  config: NodeConfig,
+  deps: CoordinatorsDeps,
+  watchers: NameWatchers,
+): Coordinators<KeyCalls, StoredNames> {
   const replicationSetting = 'transaction.state.log.replication.factor';
   // Idempotency keys must not outlive producer ids. The retry of an unfinished request is
   // deduplicated only while the partitions still remember its producer id.
@@ -31,7 +49,12 @@ function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinato
     config['http.idempotency.retention.ms'],
     config['producer.id.expiration.ms'],
   );
-  return new Coordinators<KeyCalls>(deps, {
+  const ofKeys = { retentionMs, bytesMax: config['http.idempotency.max.bytes'] };
+  const ofNames = {
+    bytesMax: config['share.job.names.max.bytes'],
+    noticeEveryMs: config['share.job.names.retention.ms'] / NAME_CHECKS,
+  };
+  return new Coordinators<KeyCalls, StoredNames>(deps, {
     call: KEY_SHARDS,
     brokerId: brokerId(config['node.id']),
     level: HTTP_LEVEL,
@@ -42,6 +65,7 @@ function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinato
     // key, which is harmless: the key just expires again.
     topicConfig: { 'delete.retention.ms': '600000' },
     names: { feature: 'idempotency keys', key: 'idempotency key', replicationSetting },
-    newShard: () => new KeyShard({ retentionMs, bytesMax: config['http.idempotency.max.bytes'] }),
+    newShard: () => new NameShard(ofNames, new KeyShard(ofKeys)),
+    notify: (names) => watchers.forEach((watcher) => watcher(names)),
   });
 }

@@ -67,7 +67,7 @@ export interface KeyedSend extends Pick<
 > {
   readonly key: string;
   /** Keeps the plan, in place of the coordinator of the idempotency key. */
-  readonly store?: PlanStore;
+  readonly store?: PlanStore | undefined;
   /**
    * The raw bytes of the request that the records were made from. A retry with the same idempotency
    * key is refused if these bytes differ.
@@ -170,7 +170,7 @@ export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'crypt
   readonly image: () => ClusterImage;
   readonly relay: Relay;
   readonly producerIds: Pick<ProducerIds, 'take'>;
-  readonly keys: Coordinators<KeyCalls>;
+  readonly keys: Pick<Coordinators<KeyCalls>, 'call'>;
   readonly swaps: PlanSwaps;
 }
 

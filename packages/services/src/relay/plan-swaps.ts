@@ -31,7 +31,7 @@ interface Waiting {
 export interface PlanSwapsDeps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
-  readonly keys: Coordinators<KeyCalls>;
+  readonly keys: Pick<Coordinators<KeyCalls>, 'topic' | 'partitionOf' | 'call' | 'callAllHere'>;
 }
 
 export class PlanSwaps {

@@ -27,13 +27,13 @@ const VARYING_HEADERS = [DELIVER_AT_HEADER, 'traceparent', 'tracestate'];
 const VARYING_BYTES_MAX = 512;
 const NO_BYTES = new Uint8Array();
 
-interface RecordWithId extends PlainRecord {
+export interface RecordWithId extends PlainRecord, Pick<KeyedSend, 'store'> {
   readonly id: string;
   /** A number that is the same in all retries of one send, and in no other send. 0: none. */
   readonly sendId: number;
 }
 
-interface SendOnce extends Pick<SendRequest, 'topic' | 'timeoutMs' | 'receiptTokens'> {
+export interface SendOnce extends Pick<SendRequest, 'topic' | 'timeoutMs' | 'receiptTokens'> {
   readonly records: readonly RecordWithId[];
 }
 
@@ -110,7 +110,7 @@ async function write(
   }
 }
 
-function checkIds(records: readonly RecordWithId[]): void {
+export function checkIds(records: readonly RecordWithId[]): void {
   if (records.length === 0 || records.length > SEND_ONCE_RECORDS_MAX) {
     const message = `${records.length} records in one call: send from 1 to ${SEND_ONCE_RECORDS_MAX}`;
     throw new ApiError('INVALID_REQUEST', message);
@@ -124,7 +124,7 @@ function checkIds(records: readonly RecordWithId[]): void {
 /** Splits a record into its content, which a repeat must match, and the rest, which the first send decides. */
 function keyedSendOf(
   { topic, timeoutMs, receiptTokens = false }: Omit<SendOnce, 'records'>,
-  { id, key, value, headers: all = [], timestampMs }: RecordWithId,
+  { id, store, key, value, headers: all = [], timestampMs }: RecordWithId,
   partition: number,
   sendId: number,
 ): KeyedSend {
@@ -142,6 +142,7 @@ function keyedSendOf(
     sendId,
     // No HTTP header has a line break, so a record's id never equals an `Idempotency-Key`.
     key: `id\n${id}`,
+    store,
     records: [{ key, value, headers }],
     source: [JSON.stringify(shape), ...fields.map((field) => field ?? NO_BYTES)],
     details: {

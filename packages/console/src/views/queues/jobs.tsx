@@ -100,7 +100,7 @@ export function Jobs({
   );
 }
 
-function Retry(job: Input<'retryJob'>): VNode {
+export function Retry(job: Input<'retryJob'>): VNode {
   const run = async (): Promise<string> => {
     const { offset, isRepeat } = await call('retryJob', job);
     return `${isRepeat ? 'It was already retried' : 'It runs again'} at offset ${offset}.`;

@@ -13,6 +13,7 @@ import { navigate, pathTo } from '../../lib/router.ts';
 import { causeOf, ProblemText, REPORT_COLUMN, ReportNotices } from '../groups/reports.tsx';
 import { DeadLetters } from '../topics/dead-letters.tsx';
 import { Jobs } from './jobs.tsx';
+import { NamedJob } from './named-job.tsx';
 import { DeadLetterBadge, QueueState } from './queues.tsx';
 
 type Description = Output<'describeQueue'>;
@@ -92,6 +93,7 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
               current={tab}
               tabs={{
                 Jobs: <Jobs queue={name} partitions={queue.partitions} />,
+                'By name': <NamedJob queue={name} partitions={queue.partitions} />,
                 'Dead letters': <Failed name={name} {...queue} />,
                 Partitions: <Backlog {...queue} />,
                 Workers: <Workers {...queue} />,

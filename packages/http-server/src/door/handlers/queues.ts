@@ -1,12 +1,19 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { backoffMs } from '@relevo/base/retry';
+import type { RetryPolicy } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
 import { originOf } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
-import type { ApiRecord, Output } from '@relevo/http-api/api';
+import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
+import type { ApiRecord, CheckedInput, Output } from '@relevo/http-api/api';
 import type { QUEUE_ROUTES } from '@relevo/http-api/routes/queues';
+import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
+import type { AskedJob } from '@relevo/queues/names/job-calls';
 import { jobRecords } from '../../inspection/job-records.ts';
 import { settingsIn } from '../call.ts';
 import type { Call, Handlers, HttpDoorDeps } from '../call.ts';
+import { invalid } from '../problems.ts';
 import { shown } from '../record-bodies.ts';
 import { JOB_TOKEN } from '../tokens.ts';
 
@@ -15,11 +22,13 @@ import { JOB_TOKEN } from '../tokens.ts';
  * stays valid when it is cut.
  */
 const PREVIEW_LENGTH = 256;
+const FINAL_STATES: readonly JobStatus['state'][] = ['accepted', 'failed', 'done'];
+const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 
 type Preview = Output<'peekJobs'>['jobs'][number]['preview'];
 
 export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES> {
-  const { jobTakes, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
+  const { jobTakes, jobCalls, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
   const acknowledge = (
     { queue, token }: Readonly<Record<'queue' | 'token', string>>,
     { caller }: Call,
@@ -39,6 +48,7 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
           attempt,
           lockMs,
           origin: originOf({ ...record, topic: input.topic }),
+          jobId: jobIdIn(record),
           ...shown(record, input),
         })),
         ...warned(jobTakes.warnings(input.queue)),
@@ -54,11 +64,22 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       acknowledge(job, call, { case: 'reject', value: { reason } }),
     postponeJob: ({ delayMs, ...job }, call) =>
       acknowledge(job, call, { case: 'postpone', value: { delayMs } }),
-    cancelJob: async ({ queue: group, ...job }, { caller }) => {
-      const { warning, ...cancellation } = await queues.cancel(caller, { ...job, group });
+    getJob: async (input, { caller, signal }) => {
+      const endMs = deps.clock.monotonicMs() + input.waitMs;
+      for (let poll = 0; ; poll++) {
+        const job = await jobCalls.job(caller, askedJob(input));
+        const leftMs = endMs - deps.clock.monotonicMs();
+        if (FINAL_STATES.includes(job.state) || leftMs < 1 || signal.aborted)
+          return { ...jobOf(job), partition: job.partition };
+        await sleep(deps.timers, Math.min(leftMs, backoffMs(POLLING, poll, deps.random)));
+      }
+    },
+    cancelJob: async (input, { caller }) => {
+      const { warning, ...cancellation } = await jobCalls.cancel(caller, askedJob(input));
       return { ...cancellation, ...warned(warning === undefined ? [] : [warning]) };
     },
-    retryJob: ({ queue: group, ...job }, { caller }) => jobRetries.retry(caller, { ...job, group }),
+    retryJob: async (input, { caller }) =>
+      jobRetries.retry(caller, await jobCalls.locate(caller, askedJob(input))),
     listQueues: async (_, { caller }) => {
       const { groups, missingBrokers } = await groupService.list(caller);
       const listed = groups.filter(({ type }) => type === 'share');
@@ -110,6 +131,20 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
     },
     deleteQueue: ({ queue }, { caller }) => queues.delete(caller, queue),
   };
+}
+
+function jobIdIn({ headers }: Pick<ConsumedRecord, 'headers'>): string | undefined {
+  const bytes = headers.findLast(({ key }) => key === JOB_ID_HEADER)?.value;
+  return bytes && utf8Decode(bytes);
+}
+
+function askedJob(input: CheckedInput<'cancelJob'>): AskedJob {
+  const { queue: group, topic, partition, offset, jobId } = input;
+  if (jobId !== undefined && (partition ?? offset) === undefined)
+    return { group, topic, partition: 0, offset: -1, jobId };
+  if (jobId === undefined && partition !== undefined && offset !== undefined)
+    return { group, topic, partition, offset };
+  throw invalid('name the job either by "jobId", or by "partition" and "offset"');
 }
 
 export const jobOf = (

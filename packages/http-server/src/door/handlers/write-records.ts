@@ -1,10 +1,14 @@
+import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { SCHEMAS_LEVEL } from '@relevo/controller/features';
 import type { CheckedInput, Output } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
+import type { Sent } from '@relevo/queues/names/named-sends';
 import { unlessNotFound } from '@relevo/schema/json-records';
 import type { Encoded, SchemaIds } from '@relevo/services/relay/keyed-sends';
+import type { Receipt, SendRequest, Trace } from '@relevo/services/relay/records';
+import { tracedRecords } from '@relevo/services/relay/traced-records';
 import { warningsField } from '../call.ts';
 import type { Call, HttpDoorDeps } from '../call.ts';
 import { invalid } from '../problems.ts';
@@ -13,11 +17,12 @@ import { traceIn } from '../trace-headers.ts';
 import { bodyWarnings, contentWarnings, fieldWarnings } from '../write-warnings.ts';
 
 export async function writeRecords(
-  { topics, relay, keyedSends, recordCodec, schemas, timers, clock }: HttpDoorDeps,
+  deps: HttpDoorDeps,
   input: CheckedInput<'writeRecords'>,
   { caller, headers, body, reservation }: Call,
 ): Promise<Output<'writeRecords'>> {
-  const { topic } = input;
+  const { topics, relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
+  const { topic, jobId, replaceIn = '' } = input;
   const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
   if (!input.encode && choices.some((choice) => choice !== undefined))
     throw invalid('a schema or message is chosen only for encoding: add ?encode=true');
@@ -34,6 +39,9 @@ export async function writeRecords(
     throw invalid(
       `an Idempotency-Key has 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters: use a UUID, for example`,
     );
+  if (jobId === undefined && replaceIn !== '') throw invalid('?replaceIn needs a ?jobId');
+  if (jobId !== undefined && (records.length > 1 || key !== undefined))
+    throw invalid('nothing was written: with ?jobId, send one record, and no Idempotency-Key');
   const warnings =
     format === 'raw' ? bodyWarnings(body, mediaType, input.raw) : contentWarnings(records);
   const trace = traceIn(headers, (warning) => warnings.push(warning));
@@ -47,21 +55,54 @@ export async function writeRecords(
     };
   };
   const options = [format, input.key, input.partition, ...(input.encode ? choices : [])];
-  const receipts = await (key === undefined
-    ? relay.send(caller, input.encode ? { ...request, ...(await encode()) } : request, trace)
-    : keyedSends.send(caller, {
-        key,
-        source: [utf8Encode(JSON.stringify(options)), body],
-        encode: input.encode ? encode : undefined,
-        trace,
-        ...request,
-      }));
+  const encoded = async (): Promise<SendRequest> =>
+    input.encode ? { ...request, ...(await encode()) } : request;
+  let receipts: readonly JobReceipt[];
+  if (jobId !== undefined)
+    receipts = await writeJob(deps, caller, { ...(await encoded()), jobId, replaceIn, trace });
+  else if (key === undefined) receipts = await relay.send(caller, await encoded(), trace);
+  else
+    receipts = await keyedSends.send(caller, {
+      key,
+      source: [utf8Encode(JSON.stringify(options)), body],
+      encode: input.encode ? encode : undefined,
+      trace,
+      ...request,
+    });
+  if (receipts[0]?.warning !== undefined) warnings.push(receipts[0].warning);
   const settings = relay.producer.settingsOf(topic);
   warnings.push(...fieldWarnings(records, { topic, settings, nowMs: clock.wallMs() }));
   return {
     receipts: receipts.map((receipt) => ({ timestamp: receipt.timestampMs, ...receipt })),
     ...warningsField(warnings),
   };
+}
+
+type JobReceipt = Receipt & Partial<Omit<Sent, 'receipt'>>;
+
+/** Writes a record with a name. An HTTP request is a send of its own, so it has no `sendId`. */
+async function writeJob(
+  { namedSends, relay, clock }: HttpDoorDeps,
+  caller: Call['caller'],
+  {
+    jobId,
+    replaceIn,
+    trace,
+    ...request
+  }: SendRequest & { jobId: string; replaceIn: string; trace: Trace | undefined },
+): Promise<JobReceipt[]> {
+  const room = {
+    wallMs: clock.wallMs(),
+    batchBytes: relay.producer.settingsOf(request.topic).maxMessageBytes,
+  };
+  const traced = trace ? tracedRecords(request.records, trace, room) : request.records;
+  const records = traced.map((record) => ({ ...record, id: '', sendId: 0, jobId, replaceIn }));
+  return (await namedSends.send(caller, { ...request, records })).map((outcome) => {
+    if (outcome instanceof ApiError) throw outcome;
+    assert('receipt' in outcome, 'a send without a sendId needs no second call');
+    const { receipt, ...facts } = outcome;
+    return { ...receipt, ...facts };
+  });
 }
 
 /**

@@ -115,6 +115,8 @@ export interface ShareQuery extends SharePartitionId {
   readonly state?: string | undefined;
   /** Whether to cancel the job at `offset` first. Set it only from `JOBS_LEVEL` on. */
   readonly cancels?: boolean;
+  /** Several jobs, in place of `offset`. Set it only from `JOB_NAMES_LEVEL` on. */
+  readonly offsets?: readonly number[];
 }
 
 export interface LeaderView {
@@ -253,6 +255,7 @@ export const INSPECT_SHARE: Call<ShareQuery, LeaderView> = {
     from: optional(number),
     state: optional(string),
     cancels: optional(boolean),
+    offsets: optional(array(number)),
   }),
   response: object({
     figures: optional(

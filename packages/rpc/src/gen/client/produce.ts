@@ -931,13 +931,24 @@ export interface RecordWithId {
   readonly headers: readonly RecordHeader[];
   readonly timestampMs: number | undefined;
   readonly partition: number | undefined;
-  /** 1 to 255 characters. */
+  /** 1 to 255 characters. Empty if job_id is set. */
   readonly id: string;
   /**
    * A random number below 2^53 that you keep when you retry this send, so that is_repeat does not count your own
    * earlier attempts. 0: each call is another send.
    */
   readonly sendId: number;
+  /**
+   * In place of id: the job's name in the topic, 1 to 255 characters. While the name is taken, nothing is written,
+   * whatever the record's content. See docs/programming/job-names.md. Needs metadata.version 22.
+   */
+  readonly jobId: string;
+  /**
+   * With job_id: the queue in which the name's present job is cancelled, before this one is written in its place.
+   */
+  readonly replaceIn: string;
+  /** The revision in this send's last outcome, if it had one. */
+  readonly revision: number | undefined;
 }
 
 /** Creates a RecordWithId. Missing fields get proto3's default. */
@@ -949,6 +960,9 @@ export const recordWithId = (init: Partial<RecordWithId> = {}): RecordWithId => 
   partition: init.partition,
   id: init.id ?? '',
   sendId: init.sendId ?? 0,
+  jobId: init.jobId ?? '',
+  replaceIn: init.replaceIn ?? '',
+  revision: init.revision,
 });
 
 export const RecordWithIdCodec: MessageCodec<RecordWithId> = messageCodec(
@@ -967,6 +981,9 @@ function sizeRecordWithId(message: RecordWithId, encoder: Encoder): number {
   if (message.partition !== undefined) size += 1 + int32Size(message.partition);
   if (message.id !== '') size += 1 + encoder.stringSize(message.id);
   if (message.sendId !== 0) size += 1 + uint64Size(message.sendId);
+  if (message.jobId !== '') size += 1 + encoder.stringSize(message.jobId);
+  if (message.replaceIn !== '') size += 1 + encoder.stringSize(message.replaceIn);
+  if (message.revision !== undefined) size += 1 + uint64Size(message.revision);
   return size;
 }
 
@@ -1000,6 +1017,18 @@ function writeRecordWithId(message: RecordWithId, encoder: Encoder): void {
     encoder.byte(56);
     encoder.uint64(message.sendId);
   }
+  if (message.jobId !== '') {
+    encoder.byte(66);
+    encoder.string(message.jobId);
+  }
+  if (message.replaceIn !== '') {
+    encoder.byte(74);
+    encoder.string(message.replaceIn);
+  }
+  if (message.revision !== undefined) {
+    encoder.byte(80);
+    encoder.uint64(message.revision);
+  }
 }
 
 function readRecordWithId(decoder: Decoder, end: number): RecordWithId {
@@ -1010,6 +1039,9 @@ function readRecordWithId(decoder: Decoder, end: number): RecordWithId {
   let partition: number | undefined = undefined;
   let id: string = '';
   let sendId: number = 0;
+  let jobId: string = '';
+  let replaceIn: string = '';
+  let revision: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1034,12 +1066,21 @@ function readRecordWithId(decoder: Decoder, end: number): RecordWithId {
       case 56:
         sendId = decoder.uint64();
         break;
+      case 66:
+        jobId = decoder.string();
+        break;
+      case 74:
+        replaceIn = decoder.string();
+        break;
+      case 80:
+        revision = decoder.uint64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { key, value, headers, timestampMs, partition, id, sendId };
+  return { key, value, headers, timestampMs, partition, id, sendId, jobId, replaceIn, revision };
 }
 
 export interface SendOnceRequest {
@@ -1126,6 +1167,10 @@ function readSendOnceRequest(decoder: Decoder, end: number): SendOnceRequest {
   return { topic, records, timeoutMs, receiptTokens };
 }
 
+/**
+ * An outcome without receipt and error means: send the record again, with the outcome's revision. That happens only in
+ * calls with a record that has job_id and send_id. It keeps a late copy of a call from undoing a newer one.
+ */
 export interface SendOnceOutcome {
   /** Absent if there is an error. */
   readonly receipt: Receipt | undefined;
@@ -1135,7 +1180,15 @@ export interface SendOnceOutcome {
    * Never one that a retry would mend. DUPLICATE_RESOURCE: the id was used for another key, value or headers.
    */
   readonly error: number;
+  /** Explains the error. With a receipt, it is empty or a warning. */
   readonly message: string;
+  readonly revision: number | undefined;
+  /**
+   * With replace_in, what the earlier job was: waiting (it never runs), started or finished. Empty: there was none.
+   */
+  readonly replaced: string;
+  /** For a repeat of an id: a queue has cancelled the record, so this send has added no job. */
+  readonly isCancelled: boolean;
 }
 
 /** Creates a SendOnceOutcome. Missing fields get proto3's default. */
@@ -1144,6 +1197,9 @@ export const sendOnceOutcome = (init: Partial<SendOnceOutcome> = {}): SendOnceOu
   isRepeat: init.isRepeat ?? false,
   error: init.error ?? 0,
   message: init.message ?? '',
+  revision: init.revision,
+  replaced: init.replaced ?? '',
+  isCancelled: init.isCancelled ?? false,
 });
 
 export const SendOnceOutcomeCodec: MessageCodec<SendOnceOutcome> = messageCodec(
@@ -1159,6 +1215,9 @@ function sizeSendOnceOutcome(message: SendOnceOutcome, encoder: Encoder): number
   if (message.isRepeat) size += 1 + 1;
   if (message.error !== 0) size += 1 + int32Size(message.error);
   if (message.message !== '') size += 1 + encoder.stringSize(message.message);
+  if (message.revision !== undefined) size += 1 + uint64Size(message.revision);
+  if (message.replaced !== '') size += 1 + encoder.stringSize(message.replaced);
+  if (message.isCancelled) size += 1 + 1;
   return size;
 }
 
@@ -1180,6 +1239,18 @@ function writeSendOnceOutcome(message: SendOnceOutcome, encoder: Encoder): void 
     encoder.byte(34);
     encoder.string(message.message);
   }
+  if (message.revision !== undefined) {
+    encoder.byte(40);
+    encoder.uint64(message.revision);
+  }
+  if (message.replaced !== '') {
+    encoder.byte(50);
+    encoder.string(message.replaced);
+  }
+  if (message.isCancelled) {
+    encoder.byte(56);
+    encoder.bool(message.isCancelled);
+  }
 }
 
 function readSendOnceOutcome(decoder: Decoder, end: number): SendOnceOutcome {
@@ -1187,6 +1258,9 @@ function readSendOnceOutcome(decoder: Decoder, end: number): SendOnceOutcome {
   let isRepeat: boolean = false;
   let error: number = 0;
   let message: string = '';
+  let revision: number | undefined = undefined;
+  let replaced: string = '';
+  let isCancelled: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1202,12 +1276,21 @@ function readSendOnceOutcome(decoder: Decoder, end: number): SendOnceOutcome {
       case 34:
         message = decoder.string();
         break;
+      case 40:
+        revision = decoder.uint64();
+        break;
+      case 50:
+        replaced = decoder.string();
+        break;
+      case 56:
+        isCancelled = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { receipt, isRepeat, error, message };
+  return { receipt, isRepeat, error, message, revision, replaced, isCancelled };
 }
 
 export interface SendOnceResponse {

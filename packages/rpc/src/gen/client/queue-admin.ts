@@ -809,6 +809,12 @@ export interface GetJobRequest {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
+  /**
+   * The job's name in the topic, in place of partition and offset. Set offset to -1 then, which older brokers refuse.
+   * CancelJob also takes both, and then leaves alone a newer job that has the name.
+   * NOT_FOUND (RESOURCE_NOT_FOUND): no job has the name. Needs metadata.version 22.
+   */
+  readonly jobId: string | undefined;
 }
 
 /** Creates a GetJobRequest. Missing fields get proto3's default. */
@@ -817,6 +823,7 @@ export const getJobRequest = (init: Partial<GetJobRequest> = {}): GetJobRequest 
   topic: init.topic ?? '',
   partition: init.partition ?? 0,
   offset: init.offset ?? 0,
+  jobId: init.jobId,
 });
 
 export const GetJobRequestCodec: MessageCodec<GetJobRequest> = messageCodec(
@@ -831,6 +838,7 @@ function sizeGetJobRequest(message: GetJobRequest, encoder: Encoder): number {
   if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
   if (message.partition !== 0) size += 1 + int32Size(message.partition);
   if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.jobId !== undefined) size += 1 + encoder.stringSize(message.jobId);
   return size;
 }
 
@@ -851,6 +859,10 @@ function writeGetJobRequest(message: GetJobRequest, encoder: Encoder): void {
     encoder.byte(32);
     encoder.int64(message.offset);
   }
+  if (message.jobId !== undefined) {
+    encoder.byte(42);
+    encoder.string(message.jobId);
+  }
 }
 
 function readGetJobRequest(decoder: Decoder, end: number): GetJobRequest {
@@ -858,6 +870,7 @@ function readGetJobRequest(decoder: Decoder, end: number): GetJobRequest {
   let topic: string = '';
   let partition: number = 0;
   let offset: number = 0;
+  let jobId: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -873,12 +886,15 @@ function readGetJobRequest(decoder: Decoder, end: number): GetJobRequest {
       case 32:
         offset = decoder.int64();
         break;
+      case 42:
+        jobId = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topic, partition, offset };
+  return { group, topic, partition, offset, jobId };
 }
 
 export interface QueueJobStatus {
@@ -903,6 +919,8 @@ export interface QueueJobStatus {
   readonly mayHaveFailed: boolean;
   /** For a finished job whose outcome is stored; ms since 1970. */
   readonly finishedAtMs: number | undefined;
+  /** Set by GetJob, from metadata.version 22 on. */
+  readonly partition: number | undefined;
 }
 
 /** Creates a QueueJobStatus. Missing fields get proto3's default. */
@@ -918,6 +936,7 @@ export const queueJobStatus = (init: Partial<QueueJobStatus> = {}): QueueJobStat
   isCancelled: init.isCancelled ?? false,
   mayHaveFailed: init.mayHaveFailed ?? false,
   finishedAtMs: init.finishedAtMs,
+  partition: init.partition,
 });
 
 export const QueueJobStatusCodec: MessageCodec<QueueJobStatus> = messageCodec(
@@ -939,6 +958,7 @@ function sizeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): number {
   if (message.isCancelled) size += 1 + 1;
   if (message.mayHaveFailed) size += 1 + 1;
   if (message.finishedAtMs !== undefined) size += 1 + int64Size(message.finishedAtMs);
+  if (message.partition !== undefined) size += 2 + int32Size(message.partition);
   return size;
 }
 
@@ -987,6 +1007,10 @@ function writeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): void {
     encoder.byte(120);
     encoder.int64(message.finishedAtMs);
   }
+  if (message.partition !== undefined) {
+    encoder.varint(128);
+    encoder.int32(message.partition);
+  }
 }
 
 function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
@@ -1001,6 +1025,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
   let isCancelled: boolean = false;
   let mayHaveFailed: boolean = false;
   let finishedAtMs: number | undefined = undefined;
+  let partition: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1037,6 +1062,9 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
       case 120:
         finishedAtMs = decoder.int64();
         break;
+      case 128:
+        partition = decoder.int32();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1054,6 +1082,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
     isCancelled,
     mayHaveFailed,
     finishedAtMs,
+    partition,
   };
 }
 

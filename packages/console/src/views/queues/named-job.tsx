@@ -1,0 +1,95 @@
+import type { Input, Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { call } from '../../api/call.ts';
+import { onGroup, onTopic } from '../../api/rights.ts';
+import { isMissing, useQuery } from '../../api/use-query.ts';
+import { Action, Dialog } from '../../components/dialog.tsx';
+import { Field, Select, useSubmit } from '../../components/fields.tsx';
+import { Empty, Loaded, Needs } from '../../components/states.tsx';
+import { Table } from '../../components/table.tsx';
+import { recordPath, setParams, useParams } from '../../lib/router.ts';
+import { jobColumns, Retry } from './jobs.tsx';
+
+const UNFINISHED = ['unknown', 'waiting', 'delayed', 'held'];
+const CANCELLATIONS = {
+  cancelled: 'It is cancelled, and will not run.',
+  running: 'It is running: its worker is told to stop.',
+  finished: 'It had already finished.',
+};
+
+/** Finds a job by its `jobId`, and follows its state. */
+export function NamedJob({
+  queue,
+  partitions,
+}: { queue: string } & Pick<Output<'describeQueue'>, 'partitions'>): VNode {
+  const param = useParams();
+  const topics = [...new Set(partitions.map(({ topic }) => topic))];
+  const [topic, jobId] = [topics.find((one) => one === param('topic')) ?? topics[0], param('name')];
+  const { onSubmit } = useSubmit((fields) => setParams({ name: fields('name') }));
+  if (topic === undefined)
+    return <Empty title="No jobs yet">They appear when a worker first asks for them.</Empty>;
+  return (
+    <>
+      <form class="toolbar" onSubmit={onSubmit}>
+        <Select
+          label="Topic"
+          name="topic"
+          value={topic}
+          onChange={(chosen) => setParams({ topic: chosen })}
+          options={topics}
+        />
+        <Field key={jobId} label="Name (jobId)" name="name" defaultValue={jobId} required />
+        <button>Find</button>
+      </form>
+      {jobId !== '' && (
+        <Needs right={onTopic('read', topic)}>
+          <Found queue={queue} topic={topic} jobId={jobId} />
+        </Needs>
+      )}
+    </>
+  );
+}
+
+function Found(name: { queue: string; topic: string; jobId: string }): VNode {
+  const { queue, topic } = name;
+  const query = useQuery('getJob', name, 1_000);
+  if (isMissing(query))
+    return <Empty title="No job has this name">None was sent, or it finished long ago.</Empty>;
+  return (
+    <Loaded query={query}>
+      {(job) => (
+        <Table
+          label="Job"
+          rows={[job]}
+          empty={<></>}
+          columns={(column) => [
+            column.text('Partition', (row) => row.partition),
+            column.text(
+              'Offset',
+              (row) => row.offset,
+              (row) => <a href={recordPath({ ...row, topic })}>{row.offset}</a>,
+            ),
+            ...jobColumns(column),
+            column.buttons(({ partition, offset, state }) => {
+              const shown = { queue, topic, partition, offset };
+              if (state === 'failed') return <Retry {...shown} />;
+              return <>{UNFINISHED.includes(state) && <Cancel {...shown} />}</>;
+            }),
+          ]}
+        />
+      )}
+    </Loaded>
+  );
+}
+
+/** Cancels the job that is shown, even if another one has taken its name meanwhile. */
+function Cancel(job: Input<'cancelJob'>): VNode {
+  const run = async (): Promise<string> => CANCELLATIONS[(await call('cancelJob', job)).outcome];
+  return (
+    <Action label="Cancel the job" kind="danger" rights={[onGroup('read', job.queue)]}>
+      <Dialog title="Cancel the job" verb="Cancel the job" run={run}>
+        <p>It will not run in this queue, and its name is free again.</p>
+      </Dialog>
+    </Action>
+  );
+}

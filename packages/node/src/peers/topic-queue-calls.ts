@@ -1,0 +1,20 @@
+/** The call that asks a share coordinator which of its queues read a topic. */
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import { TopicQueuesService } from '@relevo/rpc/gen/cluster/topic-queues';
+import type { ListTopicQueuesRequest as Request } from '@relevo/rpc/gen/cluster/topic-queues';
+import type { Connections } from './connections.ts';
+
+const DEADLINE_MS = 3_000;
+
+export const listTopicQueues = async (
+  connections: Connections,
+  coordinator: BrokerId,
+  request: Request,
+): Promise<readonly string[]> =>
+  (await connections.call(coordinator, TopicQueuesService.listTopicQueues, request, DEADLINE_MS))
+    .groups;
+
+export const topicQueuesRoute = (serve: (request: Request) => Promise<string[]>): Route =>
+  route(TopicQueuesService.listTopicQueues, async (request) => ({ groups: await serve(request) }));
