@@ -11,6 +11,7 @@ import type { FailoverOptions } from './scenarios/failover.ts';
 import { flippedBitsRun } from './scenarios/flipped-bits.ts';
 import { forgingOutsiderRun } from './scenarios/forging-outsider.ts';
 import { groupsRun } from './scenarios/groups.ts';
+import { jobNamesRun } from './scenarios/job-names.ts';
 import { jobRetriesRun } from './scenarios/job-retries.ts';
 import { journalRun } from './scenarios/journal.ts';
 import { largeLogsRun } from './scenarios/large-logs.ts';
@@ -87,6 +88,7 @@ export type ScenarioName =
   | 'queues'
   | 'quiet-damage'
   | 'record-ids'
+  | 'job-names'
   | 'rate-limit'
   | 'replaced-leaders'
   | 'schedules'
@@ -135,6 +137,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   queues: queuesRun,
   'quiet-damage': quietDamageRun,
   'record-ids': recordIdsRun,
+  'job-names': jobNamesRun,
   'rate-limit': rateLimitRun,
   'replaced-leaders': replacedLeadersRun,
   schedules: schedulesRun,

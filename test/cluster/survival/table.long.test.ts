@@ -10,7 +10,7 @@ import { group } from './applications/group.ts';
 import { mqttSession } from './applications/mqtt-session.ts';
 import { pipeline } from './applications/pipeline.ts';
 import { queue } from './applications/queue.ts';
-import { recordIds } from './applications/record-ids.ts';
+import { jobNames, recordIds } from './applications/record-ids.ts';
 import { schedule } from './applications/schedule.ts';
 import { sink } from './applications/sink.ts';
 import { source } from './applications/source.ts';
@@ -40,6 +40,7 @@ const ROWS = [
   ['MQTT session', mqttSession, [ON, ON, ON, ON, ON, ON]],
   ['typed topic', typedTopic, [ON, ON, ON, ON, ON, ON]],
   ['producer with ids', recordIds, [FORGETS, FORGETS, FORGETS, ON, ON, ON]],
+  ['producer with job names', jobNames, [FORGETS, FORGETS, FORGETS, ON, ON, ON]],
 ] as const;
 
 test('the manual shows these outcomes', () => {

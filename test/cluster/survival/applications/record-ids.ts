@@ -1,15 +1,17 @@
 import { Relevo, type Receipt } from '@relevo/client';
-import { JOBS_LEVEL } from '@relevo/controller/features';
+import { JOBS_LEVEL, JOB_NAMES_LEVEL } from '@relevo/controller/features';
 import { expect } from 'vitest';
 import type { Application } from '../application.ts';
 import type { Site } from '../site.ts';
 
-const topic = 'payments';
 const textOf = (id: unknown, { partition, offset, timestamp }: Omit<Receipt, 'syncedOn'>) =>
   `${String(id)} at ${partition}@${offset} of ${timestamp}`;
 
-/** A producer that sends all its inputs again with each new one, and relies on their ids. */
-export function recordIds(): Application {
+export const recordIds = () => repeatingProducer('payments', 'id', JOBS_LEVEL);
+export const jobNames = () => repeatingProducer('reminders', 'jobId', JOB_NAMES_LEVEL);
+
+/** A producer that sends all its inputs again with each new one, and relies on their ids or names. */
+function repeatingProducer(topic: string, field: 'id' | 'jobId', level: number): Application {
   const inputs: number[] = [];
   /** The records that each cluster has acknowledged as new. */
   const firsts = new Map<Site['cluster'], string[]>();
@@ -18,20 +20,26 @@ export function recordIds(): Application {
 
   async function sendAll(site: Site, relevo: Relevo) {
     const { features } = await site.admin.describeCluster();
-    const before = await recordsOf(site);
+    const before = await recordsOf(site, topic);
     const receipts = await relevo
       .producer()
-      .send(inputs.map((id) => ({ topic, id, key: `${id}`, value: JSON.stringify({ id }) })))
+      .send(
+        inputs.map((id) => ({ topic, [field]: id, key: `${id}`, value: JSON.stringify({ id }) })),
+      )
       .catch((error) => {
-        if (features[0].level >= JOBS_LEVEL || error.code !== 'UNSUPPORTED_VERSION') throw error;
+        if (features[0].level >= level || error.code !== 'UNSUPPORTED_VERSION') throw error;
         return [];
       });
     isRefused = receipts.length === 0;
-    const after = await recordsOf(site);
+    const after = await recordsOf(site, topic);
     const own = firsts.get(site.cluster) ?? [];
     firsts.set(site.cluster, own);
     for (const [id, receipt] of receipts.entries()) {
       expect(after, 'the record of a receipt').toContain(textOf(id, receipt));
+      if (field === 'jobId') {
+        const { partition, offset } = await relevo.admin.queues.job('any', { topic, jobId: id });
+        expect(receipt, 'the job of a name').toMatchObject({ partition, offset });
+      }
       if (receipt.isRepeat) continue;
       const copies = before.filter((text) => text.startsWith(`${id} `));
       expect(
@@ -67,7 +75,7 @@ export function recordIds(): Application {
   };
 }
 
-async function recordsOf({ admin, relevo }: Site): Promise<string[]> {
+async function recordsOf({ admin, relevo }: Site, topic: string): Promise<string[]> {
   const ends = await admin.listOffsets({ topic });
   const partitions = ends.map(({ partition, offset }) => ({ topic, partition, until: offset }));
   const texts = [];
