@@ -12,12 +12,17 @@
  * After a disconnect, the leader keeps the locks for a grace period. The worker drops its jobs
  * after a shorter time (the `WorkerLease`), counted from when the leader last vouched, so before another
  * worker gets them. The exception is `LinkEvents.awaitsFailover`, with which a silent link only retires.
+ *
+ * A link that has had nothing to do for a grace period rests: it has no lock at stake, so it sends
+ * few heartbeats, and does not tick between them. Any message wakes it. The leader sends one before
+ * the next job, and waits for the answer, so a worker that has frozen meanwhile gets no job.
  */
 import { ERRORS } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/base/ports';
 import { JOB_CANCELLED } from '@relevo/domain/queue-headers';
+import { onWholeSecond } from '@relevo/base/sleep';
 import type { Source } from './credit-plan.ts';
 import { ALREADY, FAILOVER_MAX_MS, GIVE_BACK, RENEW, lostLock } from './held-job.ts';
 import type { HeldJob, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
@@ -41,6 +46,8 @@ import { WorkerLease } from './worker-lease.ts';
 const HEARTBEAT_PART = 1 / 6;
 /** A link with jobs sends more heartbeats, so that more of its lease is left to find a new leader. */
 const BUSY_HEARTBEAT_PART = 1 / 12;
+/** The time between the heartbeats of a link that rests. */
+const REST_MS = 8_000;
 const CLAIMS_PER_MESSAGE_MAX = 500;
 /** The worker checks its timeouts this many times within the shortest of them, such as a job's lock duration. */
 const TICKS = 20;
@@ -64,6 +71,7 @@ const HEARTBEAT = {
   claims: [],
   stop: false,
   leave: false,
+  rests: false,
 };
 
 export interface LinkOptions {
@@ -123,6 +131,12 @@ export class LeaderLink implements JobOrigin {
   #lockMs = Infinity;
   readonly #lease: WorkerLease;
   #heartbeatMs = 0;
+  /** Whether the last response has allowed a rest. A stalled partition does not, so that its end is noticed. */
+  #mayRest = false;
+  #rest: 'awake' | 'announced' | 'resting' = 'awake';
+  /** When the link last got a job, or sent more than a heartbeat. */
+  #usedMs = 0;
+  #wokeMs = -Infinity;
   #ticker: TimerHandle | undefined;
   #linger: TimerHandle | undefined;
 
@@ -254,6 +268,7 @@ export class LeaderLink implements JobOrigin {
   abort(why: string): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
+    this.#rest = 'awake';
     this.#ticker?.cancel();
     this.#linger?.cancel();
     const stream = this.#stream;
@@ -288,7 +303,43 @@ export class LeaderLink implements JobOrigin {
 
   #send(request: Partial<LeaderWorkRequest>): void {
     const clockMs = Math.floor(this.#deps.clock.monotonicMs());
+    this.#usedMs = clockMs;
+    this.#wake();
     this.#stream?.send({ ...HEARTBEAT, ...request, clockMs });
+  }
+
+  #beat(nowMs: number): void {
+    this.#heartbeatMs = nowMs;
+    this.#lease.sentHeartbeat(nowMs);
+    const rests = this.#isIdle(nowMs);
+    this.#rest = rests ? 'announced' : 'awake';
+    this.#stream?.send({ ...HEARTBEAT, rests, clockMs: Math.floor(nowMs) });
+  }
+
+  #isIdle(nowMs: number): boolean {
+    const isUnused = nowMs - this.#usedMs >= this.#lease.graceMs && this.#claims.size === 0;
+    return isUnused && this.#mayRest && this.#state === 'active' && !this.#hasJobs;
+  }
+
+  /** Starts to tick again after a rest, and asks whether the leader is still there. */
+  #wake(): void {
+    const wasResting = this.#rest === 'resting';
+    this.#rest = 'awake';
+    if (!wasResting) return;
+    this.#wokeMs = this.#deps.clock.monotonicMs();
+    this.#scheduleTick();
+    this.#beat(this.#wokeMs);
+  }
+
+  /** Rests if that is announced, and the leader has vouched for the heartbeat that said so. */
+  #reviewRest(nowMs: number): void {
+    if (this.#rest === 'resting') return this.#wake();
+    const isAnswered = this.#lease.startMs >= Math.floor(this.#heartbeatMs);
+    if (this.#rest !== 'announced' || !isAnswered || !this.#isIdle(nowMs)) return;
+    this.#rest = 'resting';
+    this.#ticker?.cancel();
+    const { clock, timers } = this.#deps;
+    this.#ticker = timers.after(onWholeSecond(clock, REST_MS), () => this.#wake());
   }
 
   #connect(): void {
@@ -343,6 +394,8 @@ export class LeaderLink implements JobOrigin {
       const fields = { group: this.#open.group, why: response.warning };
       this.#deps.logger.warn('a partition of the queue delivers no jobs, still trying', fields);
     }
+    this.#mayRest = response.allowsRest === true && !response.problems?.length;
+    this.#reviewRest(nowMs);
     this.#events.onHeard();
   }
 
@@ -372,6 +425,7 @@ export class LeaderLink implements JobOrigin {
     source.credit -= records.length;
     source.isDrained = false;
     source.askedMs = nowMs;
+    this.#usedMs = nowMs;
     const lockEndMs = jobs.lockEndMs - this.#marginMs;
     const waitMs = Math.min(START_WITHIN_MS, (lockEndMs - nowMs) / 4);
     const startByMs = Math.min(nowMs + waitMs, sentMs + this.leaseMs);
@@ -451,7 +505,9 @@ export class LeaderLink implements JobOrigin {
   #tick(dueMs: number): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs - dueMs >= LATE_MS) this.#lease.blocked(nowMs, this.#hasJobs);
-    if (this.#lease.tick(nowMs)) {
+    // The lease ran out during a rest, through no fault of the leader. That excuses it only while no job is at stake.
+    const isExcused = !this.#hasJobs && nowMs - this.#wokeMs < this.leaseMs;
+    if (this.#lease.tick(nowMs) && !isExcused) {
       const silentMs = nowMs - this.#lease.startMs;
       const why = `the leader at ${this.address} has not answered for ${Math.round(silentMs)} ms`;
       this.#broken(new RpcError('UNAVAILABLE', why));
@@ -462,11 +518,7 @@ export class LeaderLink implements JobOrigin {
     this.#scheduleTick(nowMs - dueMs >= this.#tickMs);
     const heartbeatPart = this.#held.size > 0 ? BUSY_HEARTBEAT_PART : HEARTBEAT_PART;
     if (this.#stream === undefined) this.#connect();
-    else if (nowMs - this.#heartbeatMs >= this.#lease.graceMs * heartbeatPart) {
-      this.#heartbeatMs = nowMs;
-      this.#lease.sentHeartbeat(nowMs);
-      this.#send({});
-    }
+    else if (nowMs - this.#heartbeatMs >= this.#lease.graceMs * heartbeatPart) this.#beat(nowMs);
     for (const source of this.sources) {
       if (source.credit > 0 && nowMs - source.askedMs >= SLOW_ANSWER_MS) source.isDrained = true;
     }

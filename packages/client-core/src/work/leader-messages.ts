@@ -100,6 +100,7 @@ export interface LeaderWorkRequest {
   readonly stop: boolean;
   readonly leave: boolean;
   readonly claims: readonly PartitionClaim[];
+  readonly rests: boolean;
 }
 
 export interface LockedJobs {
@@ -138,17 +139,28 @@ export interface LeaderWorkResponse {
   readonly problems: readonly ReaderProblem[];
   readonly leaders: readonly TopicLeaders[];
   readonly lost: readonly CancelledJob[];
+  readonly allowsRest: boolean;
 }
 
 type MayLack<Message, Key extends keyof Message> = Omit<Message, Key> & Partial<Pick<Message, Key>>;
 
 /** A request as a leader gets it. An older broker that relays for a worker leaves out the newer fields. */
-export interface ReceivedWorkRequest extends Omit<MayLack<LeaderWorkRequest, 'claims'>, 'open'> {
+export interface ReceivedWorkRequest extends Omit<
+  MayLack<LeaderWorkRequest, 'claims' | 'rests'>,
+  'open'
+> {
   readonly open: MayLack<OpenLeaderWork, 'canClaim'> | undefined;
 }
 
 /** A response as a worker gets it. Between brokers, an older leader leaves out the newer fields. */
 export type ReceivedWorkResponse = MayLack<
   LeaderWorkResponse,
-  'takesClaims' | 'isUnordered' | 'claims' | 'cancelled' | 'leaders' | 'lost' | 'problems'
+  | 'takesClaims'
+  | 'isUnordered'
+  | 'claims'
+  | 'cancelled'
+  | 'leaders'
+  | 'lost'
+  | 'problems'
+  | 'allowsRest'
 >;

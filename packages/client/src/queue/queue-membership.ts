@@ -16,8 +16,14 @@ import type { Deferred } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
 
-/** The broker sends a message every second. After this long without one, another broker is tried. */
+/** After this long without an answer to a join, another broker is tried. */
 const SILENCE_MS = 5_000;
+/** The same holds if a later message is this overdue. */
+const OVERDUE_MS = 4_000;
+/** How often a broker repeats its answer, unless it names another time. */
+const REPEAT_MS = 1_000;
+/** How often the worker looks whether it has something to report. A `Reporter` needs at least 2 s between looks. */
+const REPORT_EVERY_MS = 2_050;
 /** How long to wait for the broker to confirm that the worker has left. */
 const LEAVE_MS = 2_000;
 /** One warning is logged for this many consecutive failures to join. */
@@ -26,7 +32,7 @@ const FAILURES_PER_WARNING = 10;
 export interface MembershipEvents {
   /** Called when the worker first joins the queue, and again if it rejoins because the cluster was replaced. */
   onJoined(metadataIndex: number): void;
-  /** Called for each message of the broker, about once a second. */
+  /** Called for each message of the broker: every few seconds, and when the queue's settings change. */
   onHeard(answer: JoinQueueResponse): void;
   /** Returns the report to send, if one is due. See `Reporter.next`. */
   nextReport(mayBeLost: boolean): ReaderReport | undefined;
@@ -42,6 +48,7 @@ export class QueueMembership {
   readonly #subscription: QueueSubscription;
   #stream: MessageStream<JoinQueueRequest> | undefined;
   #timer: TimerHandle | undefined;
+  #reportTimer: TimerHandle | undefined;
   /** The id of the cluster in which this worker has joined the queue; undefined before the first join. */
   #joinedClusterId: string | undefined;
   #address: string | undefined;
@@ -92,11 +99,13 @@ export class QueueMembership {
       memberId: this.#memberId,
       subscription: { ...this.#subscription, settings },
       report: undefined,
+      isPatient: true,
     });
     this.#expectAnswer(SILENCE_MS);
   }
 
   async leave(): Promise<void> {
+    this.#reportTimer?.cancel();
     this.#timer?.cancel();
     if (this.#stream === undefined) return;
     this.#left = deferred();
@@ -120,16 +129,23 @@ export class QueueMembership {
     this.#events.onHeard(answer);
     this.#failures = 0;
     this.joining = undefined;
-    const report = answer.takesReports ? this.#events.nextReport(this.#isNewStream) : undefined;
-    if (report !== undefined) this.#stream?.send({ memberId: '', subscription: undefined, report });
+    if (answer.takesReports && this.#isNewStream) this.#report();
     this.#isNewStream = false;
-    this.#expectAnswer(SILENCE_MS);
+    this.#expectAnswer((answer.repeatMs || REPEAT_MS) + OVERDUE_MS);
     if (this.#joinedClusterId === clusterId) return;
     this.#joinedClusterId = clusterId;
     this.#events.onJoined(answer.metadataIndex);
   }
 
+  #report(): void {
+    const report = this.#events.nextReport(this.#isNewStream);
+    if (report !== undefined)
+      this.#stream?.send({ memberId: '', subscription: undefined, report, isPatient: false });
+    this.#reportTimer = this.#deps.ports.timers.after(REPORT_EVERY_MS, () => this.#report());
+  }
+
   #onEnd(error: RpcError): void {
+    this.#reportTimer?.cancel();
     this.#stream = undefined;
     this.#timer?.cancel();
     if (this.#left !== undefined) {

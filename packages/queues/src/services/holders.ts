@@ -18,8 +18,10 @@ const AWAY_MAX = 20_000;
 
 /** The stream of a worker that holds locks. */
 interface Call {
+  readonly group: string | undefined;
   fail(error: ApiError): void;
   cancelled(job: CancelledJob): void;
+  wake(lockMs: number): unknown;
 }
 
 export class Holders {
@@ -83,6 +85,11 @@ export class Holders {
       key,
       timers.after(Math.max(this.graceMs, lockMs), () => this.release(holder)),
     );
+  }
+
+  /** Asks each resting worker of a queue whether it is still there. */
+  wakeAll(group: string, lockMs: number): void {
+    for (const call of this.#connected.values()) if (call.group === group) call.wake(lockMs);
   }
 
   release(holder: ShareMember): void {

@@ -4,6 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
+import { onWholeSecond } from '@relevo/base/sleep';
 import { boundedReport } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { JoinedPriorities } from './joined-priorities.ts';
@@ -13,11 +14,15 @@ import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 
 /** The answer to a join is repeated this often, so that the worker notices a frozen broker. */
 const REPEAT_MS = 1_000;
+/** A patient worker gets it this many times in a session, but at least once in `PATIENT_REPEAT_MS_MAX`. */
+const REPEATS_PER_SESSION = 5;
+const PATIENT_REPEAT_MS_MAX = 10_000;
 
 export interface JoinRequest {
   readonly subscription: Subscription | undefined;
   readonly memberId: string;
   readonly report?: ReaderReport | undefined;
+  readonly isPatient?: boolean;
 }
 
 export interface Joined {
@@ -26,6 +31,7 @@ export interface Joined {
   readonly settings: readonly Readonly<Record<'name' | 'value' | 'defaultValue', string>>[];
   readonly warnings: readonly string[];
   readonly takesReports: boolean;
+  readonly repeatMs: number;
 }
 
 export class JoinStream implements QueueStream<JoinRequest> {
@@ -36,6 +42,9 @@ export class JoinStream implements QueueStream<JoinRequest> {
   #timer: TimerHandle | undefined;
   /** Set while back-pressure delays the response to a worker's join: the metadata log index to send in it. */
   #waitingIndex: number | undefined;
+  /** The index in the last answer, while its repetition is scheduled. */
+  #sentIndex: number | undefined;
+  #isPatient = false;
 
   constructor(call: QueueCall<Joined>, priorities: JoinedPriorities, deps: WorkerDeps) {
     this.#call = call;
@@ -43,7 +52,7 @@ export class JoinStream implements QueueStream<JoinRequest> {
     this.#deps = deps;
   }
 
-  onMessage({ subscription, memberId, report }: JoinRequest): void {
+  onMessage({ subscription, memberId, report, isPatient = false }: JoinRequest): void {
     if (this.#member !== undefined && subscription === undefined && report !== undefined) {
       this.#member.report = boundedReport(report);
       return;
@@ -55,6 +64,7 @@ export class JoinStream implements QueueStream<JoinRequest> {
       );
     }
     this.#member = new QueueMember(this.#call, subscription, memberId, this.#deps);
+    this.#isPatient = isPatient;
     const { group, prioritized } = subscription;
     this.#priorities.joined.set(this, { group, member: memberId, prioritized });
     this.#member.join().then((version) => this.#answer(version), this.#call.fail);
@@ -64,7 +74,12 @@ export class JoinStream implements QueueStream<JoinRequest> {
     this.#answer(this.#waitingIndex);
   }
 
+  imageChanged(): void {
+    if (this.#isPatient && this.#member?.hasNewSettings === true) this.#answer(this.#sentIndex);
+  }
+
   async finish(): Promise<void> {
+    this.#sentIndex = undefined;
     this.#waitingIndex = undefined;
     this.#timer?.cancel();
     this.#priorities.joined.delete(this);
@@ -77,7 +92,10 @@ export class JoinStream implements QueueStream<JoinRequest> {
 
   #answer(metadataIndex: number | undefined): void {
     if (metadataIndex === undefined || this.#member === undefined) return;
-    const { warnings } = this.#member;
+    this.#timer?.cancel();
+    const { warnings, sessionTimeoutMs } = this.#member;
+    const longestMs = Math.min(PATIENT_REPEAT_MS_MAX, sessionTimeoutMs / REPEATS_PER_SESSION);
+    const repeatMs = Math.max(REPEAT_MS, this.#isPatient ? Math.floor(longestMs) : 0);
     const settings = this.#member
       .newSettings()
       .map(({ name, value, inherited }) => ({ name, value, defaultValue: inherited.value }));
@@ -86,9 +104,12 @@ export class JoinStream implements QueueStream<JoinRequest> {
       settings,
       warnings,
       takesReports: true,
+      repeatMs,
     });
     this.#waitingIndex = hasRoom ? undefined : metadataIndex;
+    this.#sentIndex = hasRoom ? metadataIndex : undefined;
     if (!hasRoom) return;
-    this.#timer = this.#deps.timers.after(REPEAT_MS, () => this.#answer(metadataIndex));
+    const { clock, timers } = this.#deps;
+    this.#timer = timers.after(onWholeSecond(clock, repeatMs), () => this.#answer(metadataIndex));
   }
 }

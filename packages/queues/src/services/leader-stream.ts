@@ -43,6 +43,8 @@ const CLOCK_MAX_MS = 2 ** 50;
 const CLAIMED_JOBS_MAX = 5 * WORKER_JOBS_MAX;
 /** The most stalled partitions that one message names. */
 const PROBLEMS_MAX = 10;
+/** How long jobs wait for a resting worker to answer, before they go to others. */
+const WAKE_MS = 250;
 
 export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   readonly #call: QueueCall<LeaderWorkResponse>;
@@ -59,6 +61,10 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   /** When the worker's last request arrived, by this broker's clock. */
   #heardMs = 0;
   #workerMs = -Infinity;
+  /** Whether the worker's last message has said that it rests. See `LeaderLink`. */
+  #rests = false;
+  /** While the worker is being woken: `end` resolves `ended`. */
+  #waking: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
   #unanswered = 0;
   #isBlocked = false;
   #isPaused = false;
@@ -75,6 +81,10 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
     this.#holders = holders;
     this.#priorities = priorities;
     this.#deps = deps;
+  }
+
+  get group(): string | undefined {
+    return this.#holder?.group;
   }
 
   onMessage(request: ReceivedWorkRequest): void {
@@ -94,6 +104,8 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
     const wasSilent = this.#isSilent;
     this.#workerMs = Math.max(clockMs, this.#workerClockMs());
     this.#heardMs = this.#deps.clock.monotonicMs();
+    this.#rests = request.rests === true;
+    this.#waking?.end();
     const holder = this.#holderOf(open);
     for (const acknowledgement of acknowledgements) this.#acknowledge(holder, acknowledgement);
     for (const claim of claims) this.#claim(holder, claim);
@@ -163,6 +175,26 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
     if (!this.#isBlocked) this.#next().cancelled.push(job);
   }
 
+  /** If the worker rests and was not heard just now, sends it a message. Resolves when it has answered, or counts as silent. */
+  wake(lockMs: number): Promise<void> | undefined {
+    if (!this.#rests || !this.#isOverdue) return undefined;
+    if (this.#waking !== undefined) return this.#waking.ended;
+    let resolve = (): void => undefined;
+    const ended = new Promise<void>((done) => (resolve = done));
+    const timer = this.#deps.timers.after(Math.min(WAKE_MS, lockMs / 4), () => {
+      this.#rests = false;
+      end();
+    });
+    const end = (): void => {
+      timer.cancel();
+      this.#waking = undefined;
+      resolve();
+    };
+    this.#waking = { ended, end };
+    this.#next();
+    return ended;
+  }
+
   #holderOf(open: ReceivedWorkRequest['open']): ShareMember {
     if (open === undefined && this.#holder !== undefined) return this.#holder;
     if (open === undefined || this.#holder !== undefined) {
@@ -198,6 +230,11 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
           : () => open.prioritized === true,
       wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#isSilent,
       isOpen: () => this.#state !== 'ended' && !this.#isSilent,
+      wake: (lockMs) =>
+        this.wake(lockMs)?.then(() => {
+          // Workers often vanish together. Asking one after the other would hold the jobs up for long.
+          if (this.#isSilent) this.#holders.wakeAll(holder.group, lockMs);
+        }),
       workerClockMs: () => this.#workerClockMs(),
       onJobs: (jobs, bytes) => {
         if ((this.#outbox?.bytes ?? 0) + bytes > JOBS_BYTES_AIM) this.#flush();
@@ -280,6 +317,10 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
    * other workers.
    */
   get #isSilent(): boolean {
+    return !this.#rests && this.#isOverdue;
+  }
+
+  get #isOverdue(): boolean {
     return this.#deps.clock.monotonicMs() - this.#heardMs > this.#holders.graceMs / 2;
   }
 
@@ -334,6 +375,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       leaders: outbox.leaders,
       lost,
       problems: this.#problemsOf(this.#holder.group),
+      allowsRest: true,
     });
     if (!hasRoom) this.#isBlocked = true;
     this.#reviewPause();

@@ -1,9 +1,11 @@
 /**
  * Keeps a worker in its share group by sending heartbeats on its behalf. Job locks do not depend on
- * membership, so a failed heartbeat is simply retried.
+ * membership, so a failed heartbeat is simply retried. While there is nothing new to say, three
+ * heartbeats are sent in a session.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
+import { onWholeSecond } from '@relevo/base/sleep';
 import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { retrying } from '@relevo/node/coordinators/retries';
@@ -45,6 +47,8 @@ export class QueueMember {
   #timer: TimerHandle | undefined;
   /** The latest heartbeat; undefined: none was sent. */
   #heartbeat: Promise<unknown> | undefined;
+  /** What this broker knew at the latest heartbeat. */
+  #told: { readonly atMs: number; readonly report: unknown; readonly topics: unknown } | undefined;
   #leaving: Promise<void> | undefined;
   #reportedSettings: ShareSettings | undefined;
 
@@ -96,11 +100,19 @@ export class QueueMember {
     return this.#deps.queueSettings.warnings(group, new Set(topics).size);
   }
 
+  get sessionTimeoutMs(): number {
+    return this.#deps.queueSettings.of(this.#subscription.group).sessionTimeoutMs;
+  }
+
+  get hasNewSettings(): boolean {
+    return this.#reportedSettings !== this.#deps.queueSettings.of(this.#subscription.group);
+  }
+
   /** Returns all settings of the queue if they have changed since the last call, and the worker may see them. */
   newSettings(): readonly DescribedGroupSetting[] {
     const { access, queueSettings } = this.#deps;
     const { group } = this.#subscription;
-    if (this.#reportedSettings === queueSettings.of(group)) return [];
+    if (!this.hasNewSettings) return [];
     this.#reportedSettings = queueSettings.of(group);
     const maySee = access.allows(this.#call.caller, 'describeSettings', 'group', group);
     return maySee ? queueSettings.known(group) : [];
@@ -128,6 +140,8 @@ export class QueueMember {
   async #beat(): Promise<void> {
     const heartbeat = this.#send(this.#epoch);
     this.#heartbeat = heartbeat;
+    const { clock, image } = this.#deps;
+    this.#told = { atMs: clock.monotonicMs(), report: this.report, topics: image().topicsByName };
     // Reset the epoch until the response arrives, so that the next heartbeat rejoins if this one
     // fails.
     this.#epoch = JOIN_EPOCH;
@@ -140,14 +154,22 @@ export class QueueMember {
       this.#subscription.group,
     );
     this.#call.caller.allowSilence?.(sessionTimeoutMs);
-    this.#timer = this.#deps.timers.after(
-      Math.min(heartbeatIntervalMs, sessionTimeoutMs / 3),
-      () => {
-        void this.#beat()
-          .catch((error: unknown) => this.#log(error))
-          .then(() => this.#beatLater());
-      },
-    );
+    const intervalMs = Math.min(heartbeatIntervalMs, sessionTimeoutMs / 3);
+    this.#timer = this.#deps.timers.after(onWholeSecond(this.#deps.clock, intervalMs), () => {
+      if (this.#maySkip(sessionTimeoutMs / 3 - intervalMs / 2)) return this.#beatLater();
+      void this.#beat()
+        .catch((error: unknown) => this.#log(error))
+        .then(() => this.#beatLater());
+    });
+  }
+
+  /** Whether a heartbeat would say nothing new, and one has succeeded within this time. */
+  #maySkip(withinMs: number): boolean {
+    const { clock, image } = this.#deps;
+    const told = this.#told;
+    if (told === undefined || this.#epoch === JOIN_EPOCH) return false;
+    const isSame = told.report === this.report && told.topics === image().topicsByName;
+    return isSame && clock.monotonicMs() - told.atMs < withinMs;
   }
 
   async #send(memberEpoch: number): Promise<number> {

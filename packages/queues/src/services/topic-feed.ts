@@ -38,6 +38,8 @@ export interface FeedOwner {
   wantsJobs(): boolean;
   /** Whether acquired jobs can still be sent to the worker. If not, they are given back. */
   isOpen(): boolean;
+  /** If the worker rests, returns a promise after which `isOpen` says whether it is still there. */
+  wake(lockMs: number): Promise<void> | undefined;
   workerClockMs(): number;
   onJobs(jobs: readonly LockedJobs[], bytes: number): void;
   onDrained(topic: number): void;
@@ -190,6 +192,8 @@ export class TopicFeed {
         this.#leaveOut(acquired);
         continue;
       }
+      const waking = owner.wake(lockDurationMs);
+      if (waking !== undefined) await waking;
       const { at, leaderEpoch = -1 } = acquired;
       const limits = {
         bytesMax: owner.isOpen() ? room : 0,

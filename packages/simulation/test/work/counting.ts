@@ -73,6 +73,7 @@ export function countWork(load: Load, seed: number): Promise<Counts> {
       assignment,
       config: { 'leader.preferred.racks': 'rack-0' },
     });
+    await load.wait?.({ world, cluster, relevo });
     const send = await load.start?.({ world, cluster, relevo });
     const round = async (records: number): Promise<void> => {
       for (let sent = 0; sent < records; sent += load.together ?? 1) await send?.();

@@ -23,8 +23,10 @@ export interface Load {
   readonly together?: number;
   /** Default: 1. */
   readonly partitions?: number;
-  /** Connects the clients. An idle cluster has none, and its `records` are seconds. */
+  /** Connects the clients. A load without it is idle, and its `records` are seconds. */
   readonly start?: (rig: Rig) => Send | Promise<Send>;
+  /** Connects the clients of an idle load. */
+  readonly wait?: (rig: Rig) => Promise<unknown>;
 }
 
 const RECORD = { topic: 't', partition: 0, value: 'x'.repeat(100) };
@@ -92,10 +94,20 @@ async function mqttDevice({ world, cluster }: Rig): Promise<Send> {
   return () => ask({ cmd: 'publish', qos: 1, messageId: messageId++, ...message });
 }
 
+function idleWorkers({ world, relevo }: Rig): Promise<unknown> {
+  return times(30, (at) => {
+    const queue = relevo.queue({ group: `q${at % 10}`, topics: ['t'] });
+    queue.run(() => undefined).catch((error: unknown) => world.fail(error));
+    return queue.start();
+  });
+}
+
 const withId = (number: number) => ({ id: `id-${1e6 + number}`, partition: undefined });
 
 export const LOADS: readonly Load[] = [
   { name: 'idle, for each second', records: 60 },
+  // The time is a multiple of the periods of an idle worker's messages.
+  { name: 'idle with 30 workers', records: 72, wait: idleWorkers },
   produced({ name: 'single records', records: 200 }),
   produced({ name: 'batches of 100', records: 5_000, together: 100 }),
   produced({ name: '20 partitions', records: 600, together: 20, partitions: 20 }, (number) => ({

@@ -322,6 +322,7 @@ export const QUEUES_WORK: Stream<Caller, ReceivedWorkRequest, ReceivedWorkRespon
     stop: boolean,
     leave: boolean,
     claims: optional(array(claim)),
+    rests: optional(boolean),
   }),
   response: object({
     clockMs: number,
@@ -340,5 +341,6 @@ export const QUEUES_WORK: Stream<Caller, ReceivedWorkRequest, ReceivedWorkRespon
     problems: optional(array(object(READER_PROBLEM))),
     leaders: optional(array(object({ topicId: string, partitions: array(newLeader) }))),
     lost: optional(array(object({ ...ADDRESS, offset: number }))),
+    allowsRest: optional(boolean),
   }),
 };

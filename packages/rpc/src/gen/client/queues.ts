@@ -920,6 +920,8 @@ export interface JoinQueueRequest {
   readonly memberId: string;
   /** Alone in a later message, and only after `takes_reports`. It holds until the next one. */
   readonly report: ReaderReport | undefined;
+  /** In the first message: the worker reads `repeat_ms`. */
+  readonly isPatient: boolean;
 }
 
 /** Creates a JoinQueueRequest. Missing fields get proto3's default. */
@@ -927,6 +929,7 @@ export const joinQueueRequest = (init: Partial<JoinQueueRequest> = {}): JoinQueu
   subscription: init.subscription,
   memberId: init.memberId ?? '',
   report: init.report,
+  isPatient: init.isPatient ?? false,
 });
 
 export const JoinQueueRequestCodec: MessageCodec<JoinQueueRequest> = messageCodec(
@@ -942,6 +945,7 @@ function sizeJoinQueueRequest(message: JoinQueueRequest, encoder: Encoder): numb
   if (message.memberId !== '') size += 1 + encoder.stringSize(message.memberId);
   if (message.report !== undefined)
     size += 1 + encoder.close(encoder.open(), ReaderReportCodec.size(message.report, encoder));
+  if (message.isPatient) size += 1 + 1;
   return size;
 }
 
@@ -960,12 +964,17 @@ function writeJoinQueueRequest(message: JoinQueueRequest, encoder: Encoder): voi
     encoder.nested();
     ReaderReportCodec.write(message.report, encoder);
   }
+  if (message.isPatient) {
+    encoder.byte(32);
+    encoder.bool(message.isPatient);
+  }
 }
 
 function readJoinQueueRequest(decoder: Decoder, end: number): JoinQueueRequest {
   let subscription: QueueSubscription | undefined = undefined;
   let memberId: string = '';
   let report: ReaderReport | undefined = undefined;
+  let isPatient: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -978,15 +987,18 @@ function readJoinQueueRequest(decoder: Decoder, end: number): JoinQueueRequest {
       case 26:
         report = ReaderReportCodec.read(decoder, decoder.end());
         break;
+      case 32:
+        isPatient = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { subscription, memberId, report };
+  return { subscription, memberId, report, isPatient };
 }
 
-/** Sent when the worker has joined, and then every second. */
+/** Sent when the worker has joined, and then every second, or as `repeat_ms` says. */
 export interface JoinQueueResponse {
   /** The metadata with this index has the settings of the subscription. */
   readonly metadataIndex: number;
@@ -1000,6 +1012,8 @@ export interface JoinQueueResponse {
   readonly warnings: readonly string[];
   /** The broker accepts messages with a `report`. An older one would end the stream. */
   readonly takesReports: boolean;
+  /** The next message comes within this time, and at once if the settings change. 0: a second. */
+  readonly repeatMs: number;
 }
 
 /** Creates a JoinQueueResponse. Missing fields get proto3's default. */
@@ -1008,6 +1022,7 @@ export const joinQueueResponse = (init: Partial<JoinQueueResponse> = {}): JoinQu
   settings: init.settings ?? [],
   warnings: init.warnings ?? [],
   takesReports: init.takesReports ?? false,
+  repeatMs: init.repeatMs ?? 0,
 });
 
 export const JoinQueueResponseCodec: MessageCodec<JoinQueueResponse> = messageCodec(
@@ -1023,6 +1038,7 @@ function sizeJoinQueueResponse(message: JoinQueueResponse, encoder: Encoder): nu
     size += 1 + encoder.close(encoder.open(), sizeJoinedSetting(item, encoder));
   for (const item of message.warnings) size += 1 + encoder.stringSize(item);
   if (message.takesReports) size += 1 + 1;
+  if (message.repeatMs !== 0) size += 1 + uint32Size(message.repeatMs);
   return size;
 }
 
@@ -1044,6 +1060,10 @@ function writeJoinQueueResponse(message: JoinQueueResponse, encoder: Encoder): v
     encoder.byte(32);
     encoder.bool(message.takesReports);
   }
+  if (message.repeatMs !== 0) {
+    encoder.byte(40);
+    encoder.uint32(message.repeatMs);
+  }
 }
 
 function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse {
@@ -1051,6 +1071,7 @@ function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse
   const settings: JoinedSetting[] = [];
   const warnings: string[] = [];
   let takesReports: boolean = false;
+  let repeatMs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1066,12 +1087,15 @@ function readJoinQueueResponse(decoder: Decoder, end: number): JoinQueueResponse
       case 32:
         takesReports = decoder.bool();
         break;
+      case 40:
+        repeatMs = decoder.uint32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { metadataIndex, settings, warnings, takesReports };
+  return { metadataIndex, settings, warnings, takesReports, repeatMs };
 }
 
 export interface JoinedSetting {
@@ -1157,6 +1181,11 @@ export interface LeaderWorkRequest {
   /** Release all jobs of the holder at once, and end the call. */
   readonly leave: boolean;
   readonly claims: readonly PartitionClaim[];
+  /**
+   * Only after `allows_rest`. The worker has no jobs here, and may now be silent. If it is, the broker sends an empty
+   * message before any job. The worker must answer that at once.
+   */
+  readonly rests: boolean;
 }
 
 /** Creates a LeaderWorkRequest. Missing fields get proto3's default. */
@@ -1168,6 +1197,7 @@ export const leaderWorkRequest = (init: Partial<LeaderWorkRequest> = {}): Leader
   stop: init.stop ?? false,
   leave: init.leave ?? false,
   claims: init.claims ?? [],
+  rests: init.rests ?? false,
 });
 
 export const LeaderWorkRequestCodec: MessageCodec<LeaderWorkRequest> = messageCodec(
@@ -1189,6 +1219,7 @@ function sizeLeaderWorkRequest(message: LeaderWorkRequest, encoder: Encoder): nu
   if (message.leave) size += 1 + 1;
   for (const item of message.claims)
     size += 1 + encoder.close(encoder.open(), sizePartitionClaim(item, encoder));
+  if (message.rests) size += 1 + 1;
   return size;
 }
 
@@ -1225,6 +1256,10 @@ function writeLeaderWorkRequest(message: LeaderWorkRequest, encoder: Encoder): v
     encoder.nested();
     writePartitionClaim(item, encoder);
   }
+  if (message.rests) {
+    encoder.byte(64);
+    encoder.bool(message.rests);
+  }
 }
 
 function readLeaderWorkRequest(decoder: Decoder, end: number): LeaderWorkRequest {
@@ -1235,6 +1270,7 @@ function readLeaderWorkRequest(decoder: Decoder, end: number): LeaderWorkRequest
   let stop: boolean = false;
   let leave: boolean = false;
   const claims: PartitionClaim[] = [];
+  let rests: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1259,12 +1295,15 @@ function readLeaderWorkRequest(decoder: Decoder, end: number): LeaderWorkRequest
       case 58:
         claims.push(readPartitionClaim(decoder, decoder.end()));
         break;
+      case 64:
+        rests = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { open, clockMs, credits, acknowledgements, stop, leave, claims };
+  return { open, clockMs, credits, acknowledgements, stop, leave, claims, rests };
 }
 
 /**
@@ -2003,6 +2042,8 @@ export interface LeaderWorkResponse {
   readonly lost: readonly CancelledJob[];
   /** The jobs that hold up partitions of this leader, up to 10. Repeated in every message. */
   readonly problems: readonly ReaderProblem[];
+  /** The broker reads `rests`. */
+  readonly allowsRest: boolean;
 }
 
 /** Creates a LeaderWorkResponse. Missing fields get proto3's default. */
@@ -2023,6 +2064,7 @@ export const leaderWorkResponse = (init: Partial<LeaderWorkResponse> = {}): Lead
   leaders: init.leaders ?? [],
   lost: init.lost ?? [],
   problems: init.problems ?? [],
+  allowsRest: init.allowsRest ?? false,
 });
 
 export const LeaderWorkResponseCodec: MessageCodec<LeaderWorkResponse> = messageCodec(
@@ -2061,6 +2103,7 @@ function sizeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder): 
     size += 1 + encoder.close(encoder.open(), sizeCancelledJob(item, encoder));
   for (const item of message.problems)
     size += 2 + encoder.close(encoder.open(), ReaderProblemCodec.size(item, encoder));
+  if (message.allowsRest) size += 2 + 1;
   return size;
 }
 
@@ -2137,6 +2180,10 @@ function writeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder):
     encoder.nested();
     ReaderProblemCodec.write(item, encoder);
   }
+  if (message.allowsRest) {
+    encoder.varint(136);
+    encoder.bool(message.allowsRest);
+  }
 }
 
 function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkResponse {
@@ -2156,6 +2203,7 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
   const leaders: TopicLeaders[] = [];
   const lost: CancelledJob[] = [];
   const problems: ReaderProblem[] = [];
+  let allowsRest: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2210,6 +2258,9 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
       case 130:
         problems.push(ReaderProblemCodec.read(decoder, decoder.end()));
         break;
+      case 136:
+        allowsRest = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -2232,6 +2283,7 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
     leaders,
     lost,
     problems,
+    allowsRest,
   };
 }
 

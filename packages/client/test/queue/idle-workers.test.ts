@@ -1,0 +1,67 @@
+/** Workers without jobs send little, and are still there when they are needed. */
+import { defined } from '@relevo/base/assert';
+import { expect, test } from 'vitest';
+import { queueScenario } from './queue-world.ts';
+import type { QueueWorld } from './queue-world.ts';
+
+const IDLE_MS = 6_000;
+
+/** Sends a job, and returns who has started it, in which attempt, and after how long. */
+async function runOne(scene: QueueWorld) {
+  const count = scene.started.length;
+  await scene.client.producer().send({ topic: 'jobs', partition: 0, key: 'k', value: 'job' });
+  const sentMs = scene.world.nowMs;
+  await scene.untilStarted(count + 1);
+  const { by, job, atMs } = defined(scene.started[count], 'the started job');
+  return { by, attempt: job.attempt, tookMs: atMs - sentMs };
+}
+
+test.for(['none', 'key'] as const)('an idle worker gets a job at once, by %s', (by) =>
+  queueScenario(async (scene) => {
+    scene.work(await scene.worker('a', { by }));
+    for (const waitMs of [IDLE_MS, 3_700, 11_000, 30_000]) {
+      await scene.world.sleep(waitMs);
+      const { attempt, tookMs } = await runOne(scene);
+      expect(attempt).toBe(1);
+      expect(tookMs).toBeLessThan(100);
+    }
+  })(),
+);
+
+test(
+  'idle workers that have frozen get no job, hold it up only for a moment, and work again later',
+  queueScenario(async (scene) => {
+    const frozen = await Promise.all(
+      ['a', 'b', 'c', 'd', 'e', 'f'].map((name) => scene.worker(name)),
+    );
+    for (const worker of frozen) scene.work(worker);
+    await scene.world.sleep(IDLE_MS);
+    for (const { process } of frozen) process.pause();
+    const living = await scene.worker('living');
+    scene.work(living);
+    await scene.world.sleep(2_000);
+    const { tookMs, ...start } = await runOne(scene);
+    expect(start).toEqual({ by: 'living', attempt: 1 });
+    expect(tookMs).toBeLessThan(600);
+    await living.queue.close();
+    for (const { process } of frozen) process.resume();
+    expect((await runOne(scene)).tookMs).toBeLessThan(100);
+  }),
+);
+
+test(
+  'an idle worker leaves a silent leader, and returns to it',
+  queueScenario(async (scene) => {
+    const logged: string[] = [];
+    const log = (text: string): void => void logged.push(text);
+    const logger = { debug: log, info: log, warn: log, error: log };
+    const hasLeft = (): boolean => logged.includes('a stream for jobs has ended');
+    scene.work(await scene.worker('a', {}, { logger }));
+    await scene.world.sleep(5 * IDLE_MS);
+    expect(hasLeft()).toBe(false);
+    scene.cluster.process(0).pause();
+    await scene.world.until('the worker leaves the leader', hasLeft, 10_500);
+    scene.cluster.process(0).resume();
+    expect((await runOne(scene)).attempt).toBe(1);
+  }),
+);
