@@ -258,7 +258,7 @@
       right: |-
         order.turn = turn;
       wrong: ''
-  caughtBy: { scenario: record-ids, seed: 1 }
+  caughtBy: { scenario: record-ids, seed: 2 }
   says: reordered
 
 - name: record-without-id-overtakes

@@ -39,7 +39,7 @@
         if (offset >= end) return false;
       wrong: |-
         return false;
-  caughtBy: { scenario: schedules, seed: 12 }
+  caughtBy: { scenario: schedules, seed: 20 }
   says: I2
 
 - name: tick-planned-anew
