@@ -12,8 +12,11 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { BrokerCall } from '@relevo/node/peers/broker-calls';
-import type { AppendRunRequest, AppendRunResponse } from '@relevo/rpc/gen/cluster/keyed-sends';
-import type { RunAnswer } from '@relevo/rpc/gen/cluster/keyed-sends';
+import type {
+  AppendRunRequest,
+  AppendRunResponse,
+  RunAnswer,
+} from '@relevo/rpc/gen/cluster/keyed-sends';
 import { CLUSTER } from '../core/access.ts';
 import type { AppendOutcome, Produces } from '../core/produces.ts';
 import { ATTEMPT_MS } from './leader-writer.ts';

@@ -12,8 +12,11 @@ import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { KeyedSendsService } from '@relevo/rpc/gen/cluster/keyed-sends';
-import type { PlanSwap, SwapPlansRequest } from '@relevo/rpc/gen/cluster/keyed-sends';
-import type { SwapPlansResponse } from '@relevo/rpc/gen/cluster/keyed-sends';
+import type {
+  PlanSwap,
+  SwapPlansRequest,
+  SwapPlansResponse,
+} from '@relevo/rpc/gen/cluster/keyed-sends';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import { Gatherer } from './gatherer.ts';
