@@ -64,18 +64,22 @@ export async function* readRange(
   }
 }
 
-/** Adds its record to each job, or omits the job if there is none. Pass jobs of one partition, in offset order. */
+/**
+ * Adds its record to each job, or omits the job if there is none. Pass jobs of one partition, in offset order.
+ * No record can be read from `endOffset` on, for example because a transaction is open.
+ */
 export async function withRecords(
   deps: RecordsDeps,
   jobs: readonly JobStatus[],
   reading: Reading,
-): Promise<PeekedJob[]> {
-  if (jobs[0] === undefined) return [];
+): Promise<{ found: PeekedJob[]; endOffset: number }> {
+  if (jobs[0] === undefined) return { found: [], endOffset: 0 };
   const { topic, partition } = jobs[0];
   const [end] = await deps.listOffsets({ ...reading, topic, partitions: [partition] });
+  const endOffset = end?.offset ?? 0;
   const ranges: { offset: number; until: number }[] = [];
   for (const { offset } of jobs) {
-    if (offset >= (end?.offset ?? 0)) break;
+    if (offset >= endOffset) break;
     const last = ranges.at(-1);
     if (last !== undefined && offset - last.until < GAP_MAX) last.until = offset + 1;
     else ranges.push({ offset, until: offset + 1 });
@@ -90,5 +94,5 @@ export async function withRecords(
       }
     }
   }
-  return found;
+  return { found, endOffset };
 }

@@ -330,10 +330,10 @@ export class QueuesAdmin {
           throw new RelevoError('UNSUPPORTED_VERSION', message);
         }
         const statuses = jobs.map((job) => statusOf(topic, partition, job));
-        const found = await withRecords(this.#deps, statuses, reading);
+        const { found, endOffset } = await withRecords(this.#deps, statuses, reading);
         peeked.push(...found.slice(0, limit - peeked.length));
         const last = canSelect ? jobs[wanted - 1] : undefined;
-        fromOffset = last && last.offset + 1;
+        fromOffset = last && last.offset < endOffset ? last.offset + 1 : undefined;
       }
     }
     return peeked;

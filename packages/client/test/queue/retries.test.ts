@@ -259,3 +259,45 @@ test(
     expect(await queues.peek('crew', { state: 'waiting', limit: 2 })).toMatchObject([{ offset }]);
   }),
 );
+
+test(
+  'a list does not walk through the backlog behind an open transaction',
+  scenario(async (scene) => {
+    const { queues, client, world } = scene;
+    await failFirst(scene, 0);
+    await queues.waitForJob('crew', await send(scene));
+    await queues.pause('crew');
+    await client.producer().transaction(async (tx) => {
+      const tookMs = async (backlog: number): Promise<number> => {
+        await tx.send(upTo(backlog).map(() => ({ topic: 'jobs', partition: 1, value: '' })));
+        const startMs = world.nowMs;
+        expect(await queues.peek('crew')).toEqual([]);
+        return world.nowMs - startMs;
+      };
+      const shortMs = await tookMs(5);
+      expect(await tookMs(20_000)).toBeLessThan(3 * shortMs);
+    });
+  }),
+);
+
+test(
+  'a redrive that is killed at any point leaves links to its committed copies only',
+  scenario(async (scene) => {
+    const { queues, world } = scene;
+    const receipts = await scene.write(30);
+    await failFirst(scene, receipts.length, { deadLetterTopic: 'failed' });
+    await scene.untilStarted(receipts.length);
+    await world.sleep(500);
+    await queues.redrive('crew', { limit: 1 });
+    for (let [afterMs, isDone] = [1, false]; !isDone; afterMs += 0.5) {
+      const { client, process } = await scene.worker(`operator-${afterMs}`);
+      const done = client.admin.queues.redrive('crew', { limit: 1 }).then(() => true);
+      isDone = await Promise.race([done, world.sleep(afterMs).then(() => false)]);
+      await process.kill({ unsynced: 'keep' });
+    }
+    await queues.redrive('crew');
+    for (const receipt of receipts)
+      expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted' });
+    expect(scene.started).toHaveLength(2 * receipts.length);
+  }),
+);
