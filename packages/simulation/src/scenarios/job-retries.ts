@@ -32,6 +32,8 @@ const SETTINGS = { ...QUEUE_SETTINGS, 'offsets.topic.num.partitions': '1' };
 const ROUNDS = 2;
 const TRIGGERS: Triggers = {
   'a copy is written': ({ partition }) => partition.startsWith(WITH_LETTERS),
+  'a redrive has committed': ({ partition, coordinatorEpoch }) =>
+    partition.startsWith(WITH_LETTERS) && coordinatorEpoch >= 0,
   'a copy without a dead letter is written': ({ partition }) => partition.startsWith(WITHOUT),
   'the state of a queue is written': ({ partition }) => partition.startsWith(SHARE_STATE_TOPIC),
   'a redrive begins or ends': ({ partition }) => partition.startsWith('__transaction_state'),
@@ -50,7 +52,7 @@ interface RetryStage extends Stage {
 }
 
 export const jobRetriesRun: Scenario = scripted('job-retries', async ({ world, prng, start }) => {
-  const { cluster, client } = await start({ settings: () => SETTINGS });
+  const { cluster, client } = await start({ settings: () => SETTINGS, isRecorded: () => true });
   const { admin } = client;
   const stage: RetryStage = { ...stageOf(world, cluster.addresses), jobs: [] };
   const brokers: BrokerParts[] = [];
@@ -88,7 +90,7 @@ export const jobRetriesRun: Scenario = scripted('job-retries', async ({ world, p
   OPERATORS.forEach(boot);
   for (let round = 0; round < ROUNDS; round++) {
     await addJobs(3);
-    await world.sleep(prng.between(0, 150));
+    await world.sleep(prng.between(0, 40));
     // A broker redrives for the console. It may be fenced or killed.
     const redrive = { topic: DEAD_LETTERS, group: WITH_LETTERS, execute: true };
     const via = prng.pick(cluster.ids);

@@ -422,7 +422,7 @@ test.each(
     'failover as copied': ({ mirrors }: MirrorStage) =>
       mirrors.failover('old', { force: true, asCopied: true }),
   }),
-)('the position of a redrive does not expire after a %s, or the way back', (_, move) =>
+)('the position of a redrive does not expire after a %s, or the way back', (how, move) =>
   mirrored(
     async (stage) => {
       const { source, target, world } = stage;
@@ -438,6 +438,10 @@ test.each(
         const groups = (await admin.listGroups()).groups.map(({ group }) => group);
         expect(groups).not.toContain('billing');
         expect(groups).toContainEqual(expect.stringContaining('redrive'));
+        // Without a moment of the source, a queue keeps only its start offsets.
+        if (how === 'failover as copied') return;
+        const first = { topic, partition: 0, offset: 0 };
+        expect(await admin.queues.job('mailer', first)).toMatchObject({ offset: 1 });
       };
       await move(stage);
       await expectKept(target);
