@@ -53,7 +53,7 @@ const JOB: Hints = {
   attempts: 'pass "retry": { attempts } to run() of relevo.queue()',
   backoff: 'pass "retry": { initialMs } to run() of relevo.queue()',
   priority: 'use a topic per priority, and pass "prioritized" to relevo.queue()',
-  repeat: 'jobs do not repeat; send each one with "deliverAt"',
+  repeat: 'use producer.schedule(record, { name, cron })',
   jobId: 'set "jobId" of the record',
   ...forAll(['deduplication', 'debounce', 'replace'], 'set "jobId" and "replaceIn" of the record'),
 };
