@@ -11,12 +11,12 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { BrokerCall } from '@relevo/node/peers/broker-calls';
 import type {
+  AppendRun,
   AppendRunRequest,
   AppendRunResponse,
   RunAnswer,
-} from '@relevo/rpc/gen/cluster/keyed-sends';
+} from '@relevo/node/peers/keyed-send-calls';
 import { CLUSTER } from '../core/access.ts';
 import type { AppendOutcome, Produces } from '../core/produces.ts';
 import { ATTEMPT_MS } from './leader-writer.ts';
@@ -45,8 +45,6 @@ export interface RunEntry {
   readonly endMs: number;
   readonly resolve: (answer: RunAnswer) => void;
 }
-
-export type AppendRun = BrokerCall<AppendRunRequest, AppendRunResponse>;
 
 /** Sends a run to the partition's leader, and resolves each entry. */
 export async function sendRun(

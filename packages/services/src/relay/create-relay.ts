@@ -15,7 +15,7 @@ import type {
   Leaders,
 } from '@relevo/node/peers/leaders';
 import { oldLeaders } from '@relevo/node/peers/old-leaders';
-import { KeyedSendsService } from '@relevo/rpc/gen/cluster/keyed-sends';
+import { defineAppendRun } from '@relevo/node/peers/keyed-send-calls';
 import { CLUSTER } from '../core/access.ts';
 import type { FetchedPart } from '../core/fetches.ts';
 import { hasMore } from '../core/fetches.ts';
@@ -41,8 +41,8 @@ export function createRelay(deps: CreateRelayDeps): {
   const leaders = defineLeaders(deps);
   const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
   const untilCurrent = (): Promise<void> => deps.freshness.untilCurrent();
-  const appendRun = deps.brokerCalls.defineLinked(
-    KeyedSendsService.append,
+  const appendRun = defineAppendRun(
+    deps.brokerCalls,
     (request) => serveRun(deps.produces, request),
     (stream) => deps.produces.attachBroker(stream),
   );

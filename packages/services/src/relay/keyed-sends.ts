@@ -30,7 +30,7 @@ import type { Timeline } from '@relevo/domain/timeline';
 import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import { tokensOf } from '@relevo/record/receipt-token';
-import type { RunAnswer, RunAppended } from '@relevo/rpc/gen/cluster/keyed-sends';
+import type { RunAnswer, RunAppended } from '@relevo/node/peers/keyed-send-calls';
 import type { Access } from '../core/access.ts';
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';

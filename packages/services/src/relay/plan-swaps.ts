@@ -10,13 +10,14 @@ import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/f
 import type { ClusterImage } from '@relevo/controller/image';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { KeyedSendsService } from '@relevo/rpc/gen/cluster/keyed-sends';
+import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { defineSwapPlans } from '@relevo/node/peers/keyed-send-calls';
 import type {
   PlanSwap,
+  SwapPlans,
   SwapPlansRequest,
   SwapPlansResponse,
-} from '@relevo/rpc/gen/cluster/keyed-sends';
+} from '@relevo/node/peers/keyed-send-calls';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import { Gatherer } from './gatherer.ts';
@@ -39,15 +40,13 @@ export interface PlanSwapsDeps extends RetryDeps {
 
 export class PlanSwaps {
   readonly #deps: PlanSwapsDeps;
-  readonly #call: BrokerCall<SwapPlansRequest, SwapPlansResponse>;
+  readonly #call: SwapPlans;
   /** The swaps of this turn, by the broker that coordinates their keys. */
   readonly #gatherers = new Map<BrokerId, Gatherer<Waiting>>();
 
   constructor(deps: PlanSwapsDeps) {
     this.#deps = deps;
-    this.#call = deps.brokerCalls.defineLinked(KeyedSendsService.swap, (request) =>
-      this.#serve(request),
-    );
+    this.#call = defineSwapPlans(deps.brokerCalls, (request) => this.#serve(request));
   }
 
   /** Works like `swap` of `KeyCalls`, and retries through a failover. */

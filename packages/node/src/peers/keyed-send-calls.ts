@@ -1,0 +1,36 @@
+/** The calls that carry the steps of many keyed sends at once. `keyed_sends.proto` describes their fields. */
+import { KeyedSendsService } from '@relevo/rpc/gen/cluster/keyed-sends';
+import type {
+  AppendRunRequest,
+  AppendRunResponse,
+  PlanSwap,
+  RunAnswer,
+  RunAppended,
+  SwapPlansRequest,
+  SwapPlansResponse,
+} from '@relevo/rpc/gen/cluster/keyed-sends';
+import type { BrokerCall, BrokerCalls, CallOptions } from './broker-calls.ts';
+
+export type {
+  AppendRunRequest,
+  AppendRunResponse,
+  PlanSwap,
+  RunAnswer,
+  RunAppended,
+  SwapPlansRequest,
+  SwapPlansResponse,
+};
+
+export type SwapPlans = BrokerCall<SwapPlansRequest, SwapPlansResponse>;
+export type AppendRun = BrokerCall<AppendRunRequest, AppendRunResponse>;
+
+export const defineSwapPlans = (
+  brokerCalls: BrokerCalls,
+  serve: (request: SwapPlansRequest) => Promise<SwapPlansResponse>,
+): SwapPlans => brokerCalls.defineLinked(KeyedSendsService.swap, serve);
+
+export const defineAppendRun = (
+  brokerCalls: BrokerCalls,
+  serve: (request: AppendRunRequest) => Promise<AppendRunResponse>,
+  attach: CallOptions<AppendRunRequest, AppendRunResponse>['attach'],
+): AppendRun => brokerCalls.defineLinked(KeyedSendsService.append, serve, attach);
