@@ -60,7 +60,10 @@ export class NamePlan implements PlanStore {
       this.isOvertaken = !name || name.plan.written !== undefined || !isSamePlan(name, claimed);
     } else {
       const name = await names.finish(at, claimed, plan.written);
-      this.isOvertaken = name?.sendIds.includes(this.#send.sendId) !== true;
+      // Another attempt of this send may have made a later generation, which is not this record.
+      const writer =
+        name?.sendIds[name.sendIds.length - 1 - (name.generation - claimed.generation)];
+      this.isOvertaken = writer !== this.#send.sendId;
     }
     return value;
   }

@@ -15,6 +15,8 @@ import { sleep } from '@relevo/base/sleep';
 import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { NAME_PREFIX } from '@relevo/coordination/idempotency/name-shard';
+import { EARLIEST } from '@relevo/groups/log-offsets';
+import type { LogOffsets } from '@relevo/groups/log-offsets';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { CLUSTER } from '@relevo/services/core/access';
@@ -38,6 +40,7 @@ export interface NameStoreDeps extends RetryDeps, Pick<Ports, 'cryptography'> {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly relay: Relay;
+  readonly offsets: LogOffsets;
   readonly keyedSends: KeyedSends;
 }
 
@@ -160,6 +163,9 @@ export class NameStore {
     const { plan, sendIds } = name;
     const [partition, offset] = [plan.details?.partition ?? 0, plan.written?.[0]?.[0] ?? 0];
     const record = await this.#read(topic.name, partition, offset);
+    // A replaced leader may not have the record yet. Only one that has deleted it is believed.
+    if (!record && (await this.#deps.offsets.find(topic.name, partition, EARLIEST)) <= offset)
+      throw new ApiError('REQUEST_TIMED_OUT', 'the job cannot be read yet: try again');
     const mark = record?.headers.find(({ key }) => key === CONTENDER_HEADER)?.value;
     if (record?.offset !== offset || mark === undefined) return name;
     return {
@@ -169,7 +175,7 @@ export class NameStore {
     };
   }
 
-  /** Returns the first record from `offset` on, or undefined if the log starts later. */
+  /** Returns the first record from `offset` on, or undefined if the leader has none. */
   #read(topic: string, partition: number, offset: number): Promise<ConsumedRecord | undefined> {
     const range = { topic, partitions: [partition], from: { offset, leaderEpoch: -1 } };
     return new Promise((resolve, reject) => {
@@ -183,8 +189,8 @@ export class NameStore {
             return false;
           },
           end(error) {
-            if (error?.code === 'OFFSET_OUT_OF_RANGE') return resolve(undefined);
-            reject(error ?? new ApiError('REQUEST_TIMED_OUT', 'the job cannot be read yet'));
+            if (error === undefined || error.code === 'OFFSET_OUT_OF_RANGE') resolve(undefined);
+            else reject(error);
           },
         },
       );
