@@ -65,3 +65,14 @@ test(
     expect((await runOne(scene)).attempt).toBe(1);
   }),
 );
+
+test(
+  'an idle worker follows a change of leader without waiting for its next heartbeat',
+  queueScenario(async (scene) => {
+    scene.work(await scene.worker('a'));
+    await scene.world.sleep(IDLE_MS);
+    const { partitions } = await scene.client.admin.describeTopic('jobs');
+    await scene.cluster.stop(defined(partitions[0]?.leader, 'the leader'));
+    expect((await runOne(scene)).tookMs).toBeLessThan(1_500);
+  }, 3),
+);
