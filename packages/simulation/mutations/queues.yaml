@@ -135,7 +135,7 @@
       wrong: |-
         if (state !== undefined) return state;
         if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
-  caughtBy: { scenario: queues, seed: 13 }
+  caughtBy: { scenario: queues, seed: 4 }
   says: S4 not-stored|S3 start-offset|duplicate-dead-letter
 
 - name: hidden-jobs-forgotten
@@ -157,7 +157,7 @@
         hasJobs && !this.jobs.claimants.areAwaited &&
       wrong: |-
         hasJobs &&
-  caughtBy: { scenario: long-jobs, seed: 9 }
+  caughtBy: { scenario: long-jobs, seed: 21 }
   says: S7
 
 - name: stale-claim-granted
@@ -200,7 +200,7 @@
       right: |-
         jobs.cancelled = [...cancelled];
       wrong: ''
-  caughtBy: { scenario: long-jobs, seed: 7 }
+  caughtBy: { scenario: long-jobs, seed: 1 }
   says: S6 delivered-after-cancel
 
 - name: postponed-job-overtaken
