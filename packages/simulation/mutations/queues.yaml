@@ -72,16 +72,9 @@
     - file: coordination/src/shares/share-partition.ts
       right: |-
         if (range.member === undefined) this.#giveBack(range);
-        else
-          this.#fail(range, {
-            type: 'abandoned',
-            error: 'the lock ran out before the worker acknowledged the job',
-          });
+        else this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
       wrong: |-
-        this.#fail(range, {
-          type: 'abandoned',
-          error: 'the lock ran out before the worker acknowledged the job',
-        });
+        this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
   caughtBy: { scenario: queues, seed: 8 }
   says: S3 miscounted|unfounded-dead-letter
 
