@@ -19,6 +19,7 @@ import { untilHandedBack } from '../lib/workload.ts';
 import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordFailover } from './failover.ts';
+import { recordJobNames } from './job-names.ts';
 import { recordMirror } from './mirrors.ts';
 import { recordMoves } from './moves.ts';
 import { recordLastingJobs } from './lasting-jobs.ts';
@@ -96,6 +97,7 @@ try {
   records.push(await recordIds(relevo));
   await recordDelivery(relevo);
   await recordLastingJobs(relevo);
+  await recordJobNames(relevo);
   await recordUndo(relevo);
   await recordSchedules(relevo);
   await recordSchemas(relevo);
@@ -130,6 +132,7 @@ try {
     committed,
     hasDelivery: true,
     hasLastingJobs: true,
+    hasJobNames: true,
     hasMoves: true,
     hasSecurity: true,
     hasRateLimit: true,

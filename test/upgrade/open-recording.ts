@@ -8,6 +8,7 @@ import { until } from '../lib/wait.ts';
 import { ARCHIVE, readArchive } from './archive.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
 import { FAILOVER, readFailover } from './failover.ts';
+import { NAMED_TOPIC, checkJobNames } from './job-names.ts';
 import { MIRROR, readMirror } from './mirrors.ts';
 import { MOVES, finishMoves } from './moves.ts';
 import { LASTING_JOBS, LASTING_TOPIC, readLastingJobs } from './lasting-jobs.ts';
@@ -82,6 +83,7 @@ export async function openRecording(name: string): Promise<void> {
       .filter((topic) => !topic.startsWith('__'));
     const delivery = earlier.hasDelivery === true ? [...DELIVERY_TOPICS] : [];
     if (earlier.hasLastingJobs === true) delivery.push(LASTING_TOPIC);
+    if (earlier.hasJobNames === true) delivery.push(NAMED_TOPIC);
     const mqtt = earlier.hasMqtt === true ? ['mqtt'] : [];
     const ticks = earlier.hasSchedules === true ? ['ticks'] : [];
     const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
@@ -103,6 +105,7 @@ export async function openRecording(name: string): Promise<void> {
     if (earlier.hasDelivery === true) expect(await readDelivery(relevo)).toEqual(DELIVERY);
     if (earlier.hasLastingJobs === true)
       expect(await readLastingJobs(relevo)).toEqual(LASTING_JOBS);
+    if (earlier.hasJobNames === true) await checkJobNames(relevo);
     if (earlier.hasSecurity === true)
       expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
     if (earlier.hasMqtt === true)

@@ -45,6 +45,8 @@ export interface RecordedCluster {
   readonly hasSecurity?: boolean;
   /** Whether it has what `recordLastingJobs` writes. */
   readonly hasLastingJobs?: boolean;
+  /** Whether it has what `recordJobNames` writes. */
+  readonly hasJobNames?: boolean;
   /** Whether it has what `recordMqtt` writes. Missing in versions without MQTT. */
   readonly hasMqtt?: boolean;
   /** See `rate-limit.ts`. */
