@@ -79,7 +79,9 @@ export function choose(
 /** Whether some job could be handed out, if a member asked and a lock were free. */
 export function hasFreeJob(jobs: UnfinishedJobs, rules: ShareRules): boolean {
   const { due, others } = linesOf(jobs, rules);
-  return due.length > 0 || [...others].some(isNew);
+  if (due.length > 0) return true;
+  for (const range of others) if (isNew(range)) return true;
+  return false;
 }
 
 /**
