@@ -301,3 +301,35 @@ test(
     expect(scene.started).toHaveLength(2 * receipts.length);
   }),
 );
+
+test(
+  'a redrive that stops between its commit and the confirmation of its links leaves them too',
+  scenario(async (scene) => {
+    const { queues, world } = scene;
+    const receipt = await send(scene);
+    await failFirst(scene, 1, { deadLetterTopic: 'failed' });
+    await queues.waitForJob('crew', receipt);
+    await world.sleep(500);
+    const { transport } = await world.boot('operator-host');
+    const dial = transport.dial.bind(transport);
+    let hasStopped = false;
+    transport.dial = (...target) => {
+      const channel = dial(...target);
+      const call = channel.call.bind(channel);
+      channel.call = (method, request, options) => {
+        if (!method.path.endsWith('/LinkCopies') || !request.isCommitted)
+          return call(method, request, options);
+        hasStopped = true;
+        return new Promise(() => undefined);
+      };
+      return channel;
+    };
+    const { client, process } = await scene.worker('operator', {}, { transport });
+    void client.admin.queues.redrive('crew');
+    await world.until('the redrive has committed', () => hasStopped, 10_000);
+    await process.kill({ unsynced: 'keep' });
+    await scene.untilStarted(2);
+    const { offset } = scene.started[1].job;
+    expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted', offset });
+  }),
+);
