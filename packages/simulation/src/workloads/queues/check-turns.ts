@@ -9,6 +9,8 @@ import type { Delivery, Evidence, JobEvent } from './queue-history.ts';
 const MARGIN_MS = 200;
 /** The further jobs that may pass in each leader epoch: a worker asks for several at once. */
 const SPARE_JOBS = 6;
+/** With order per key, a new leader holds back a job for this long if the old leader may have sent it (S8). */
+const TAKEOVER_MS = 3_000;
 
 interface Turn {
   readonly delivery: Delivery;
@@ -28,7 +30,12 @@ export function* checkTurns(evidence: Evidence): Generator<string> {
         atMs > readyMs && atMs < delivery.atMs && partitionOf(job) === partitionOf(delivery.job),
     );
     const younger = meanwhile.filter((turn) => turn.readyMs > readyMs + MARGIN_MS);
-    const passed = younger.filter(({ isGivenBack }) => !isGivenBack).length;
+    const mayBeHeld = ({ delivery: { leaderEpoch, atMs } }: Turn): boolean => {
+      const first = meanwhile.find((turn) => turn.delivery.leaderEpoch === leaderEpoch)?.delivery;
+      const isEarly = first !== undefined && atMs < first.atMs + TAKEOVER_MS;
+      return evidence.rules.isOrdered && leaderEpoch > 0 && isEarly;
+    };
+    const passed = younger.filter((turn) => !turn.isGivenBack && !mayBeHeld(turn)).length;
     const epochs = new Set(meanwhile.map((turn) => turn.delivery.leaderEpoch)).size;
     const allowed = meanwhile.length - younger.length + SPARE_JOBS * epochs;
     if (passed > allowed)
