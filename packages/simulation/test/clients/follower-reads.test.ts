@@ -1,5 +1,5 @@
 /** Reads in the client's zone. Broker 0 leads, and the readers are in the zone of broker 1. */
-import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
+import { FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
 import {
@@ -12,13 +12,20 @@ import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED, numbers } from '../stages/archive-stage.ts';
 
+/** The first version of Fetch whose errors name the leader. */
+const NAMES_LEADERS = 16;
 const OUT_OF_RANGE = { errorCode: 1 };
 const SENT_BACK = { errorCode: 6 };
 const REDIRECTED = { errorCode: 0, preferredReadReplica: 1, records: { length: 0 } };
 const SERVED = { errorCode: 0, preferredReadReplica: -1 };
 const KEPT = { ...SERVED, highWatermark: -1, lastStableOffset: -1, records: { length: 0 } };
 
-async function start(world: World, config: object, settingsOf: (id: number) => object) {
+async function start(
+  world: World,
+  config: object,
+  settingsOf: (id: number) => object,
+  version: number,
+) {
   const stage = new Stage(world, new SimulatedStore(world), KAFKA_SETTINGS, 'broker');
   for (const id of stage.cluster.ids) {
     const zone = { 'broker.rack': 'abc'[id], 'replica.selector.class': 'rack-aware' };
@@ -28,7 +35,10 @@ async function start(world: World, config: object, settingsOf: (id: number) => o
   await stage.start();
   await stage.create('t', { ...config });
   await stage.write('t', 0, 10);
-  const versions = new Map([[FetchApi.key, [12, 12] as const]]);
+  const versions = new Map([
+    [FetchApi.key, [version, version] as const],
+    [MetadataApi.key, [12, 12] as const],
+  ]);
   const clients = await KafkaClients.start(world);
   const kafka = clients.connect('reader', { versions, requestTimeoutsMs: [5000] });
   await kafka.refresh(['t']);
@@ -49,9 +59,10 @@ function inZones(
   run: (rig: Awaited<ReturnType<typeof start>>) => Promise<void>,
   config = {},
   settingsOf: (id: number) => object = () => ({}),
+  fetchVersion = 12,
 ) {
   const world = new World({ seed: 1, limitMs: 120_000 });
-  return world.run(async () => run(await start(world, config, settingsOf)));
+  return world.run(async () => run(await start(world, config, settingsOf, fetchVersion)));
 }
 
 test('a follower gives the same records as its leader, promptly, and leaves all else to it', () =>
@@ -106,7 +117,8 @@ test.each([
       await stage.write('u', 0, 1);
       await world.sleep(1000);
       const at = fetchPartition({ fetchOffset: 1, currentLeaderEpoch: placed()?.leaderEpoch ?? 0 });
-      const topics = [fetchTopic({ topic: 'u', partitions: [at] })];
+      const topicId = stage.cluster.parts(0)?.image().topicsByName.get('u')?.id;
+      const topics = [fetchTopic({ topicId, partitions: [at] })];
       const followers = stage.cluster.ids.filter((id) => id !== controllerId);
       stage.cluster.cut(controllerId, { out: true, into: true }, []);
       // The election is delayed, so that the followers' leases do not survive it by luck.
@@ -124,6 +136,7 @@ test.each([
     },
     {},
     () => settings,
+    NAMES_LEADERS,
   ),
 );
 
