@@ -19,6 +19,7 @@ import { libfaketime } from './tools.ts';
 export const WHOLE_WITHIN_MS = 15_000;
 /** After this time the cluster counts as not recovering. */
 const GIVE_UP_MS = 90_000;
+const PROBATION = /fenced \d+ times in a row.*well for (\d+) s/;
 const TOPIC = 'chaos';
 /**
  * Memory limit of the largest broker after each fault and at the end, relative to the largest one
@@ -172,6 +173,7 @@ class Run {
     const stage = { cluster: this.#cluster, relevo, topic: TOPIC, untilWhole };
     const victim = await victimOf(kind.role, stage, pick);
     const struckMs = performance.now();
+    const struckAt = new Date().toISOString();
     const scene = { cluster: this.#cluster, untilWhole, image: IMAGE };
     try {
       const undo = await kind.inject(victim, scene);
@@ -195,7 +197,7 @@ class Run {
         `after ${firstNewAckMs.toFixed(0)} ms, healthy ${wholeMs.toFixed(0)} ms after its end, ` +
         `${memoryMb.toFixed(0)} MB`,
     );
-    if (wholeMs > WHOLE_WITHIN_MS) {
+    if (wholeMs > WHOLE_WITHIN_MS + (await this.#probationMs(victim.id, struckAt))) {
       this.#problems.push(`${kind.name}: healthy only after ${wholeMs.toFixed(0)} ms`);
     }
     if (firstNewAckMs > kind.ackWithinMs) {
@@ -206,6 +208,17 @@ class Run {
     if (memoryBytes > this.#memoryMax) {
       this.#problems.push(`${kind.name}: a broker uses ${memoryMb.toFixed(0)} MB afterwards`);
     }
+  }
+
+  /** How long the controller has held a broker back since `sinceAt`, because the plan has struck it twice in a row. */
+  async #probationMs(id: number, sinceAt: string): Promise<number> {
+    const logs = await Promise.all(this.#cluster.brokers.map((broker) => broker.logs()));
+    const lines = logs.flatMap((log) => log.split('\n')).filter((line) => PROBATION.test(line));
+    const seconds = lines
+      .map((line) => JSON.parse(line) as { time: string; broker?: number; reason?: string })
+      .filter(({ time, broker }) => time >= sinceAt && broker === id)
+      .map(({ reason = '' }) => Number(PROBATION.exec(reason)?.[1] ?? 0));
+    return Math.max(0, ...seconds) * 1000;
   }
 
   #memory(): Promise<number[]> {
