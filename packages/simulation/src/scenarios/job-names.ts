@@ -27,6 +27,8 @@ const OWNERS = ['owner-0', 'owner-1'];
 const RIVALS = ['rival-0', 'rival-1', 'rival-2'];
 const SHARED_NAMES = ['shared-0', 'shared-1'];
 const PATIENT = { timeoutMs: WITHIN_MS };
+/** Enough for a new worker to reach the leaders of all partitions. */
+const START_MS = 500;
 const DAY_MS = 86_400_000;
 
 /** What the model knows of the job under a name that one process uses. */
@@ -110,6 +112,8 @@ class Shop {
       .catch((error: unknown) => world.fail(error));
     await this.#send(client, 'first', { isDue: true });
     await client.admin.queues.waitForJob(QUEUE, { topic: TOPIC, jobId: 'first' }, PATIENT);
+    // A job is `unknown` until its queue has begun to read the partition.
+    await world.sleep(START_MS);
   }
 
   /** Uses a name alone, and compares each answer with the model. */
