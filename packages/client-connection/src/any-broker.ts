@@ -155,10 +155,10 @@ export class AnyBroker {
     return new CallFailure(last, retriedBlindly);
   }
 
-  /** The address of the next broker in turn. */
-  pick(avoid?: string): string {
+  /** Returns the address of the next broker in turn. It is one of `avoid` only if there is no other. */
+  pick(...avoid: readonly (string | undefined)[]): string {
     const addresses = this.#addresses();
-    const others = addresses.filter((address) => address !== avoid);
+    const others = addresses.filter((address) => !avoid.includes(address));
     const choice = others.length > 0 ? others : addresses;
     const address = choice[this.#next++ % choice.length];
     if (address === undefined) throw new RelevoError('NO_BROKER', 'no broker address is known');

@@ -51,9 +51,8 @@ export class QueueMembership {
   #reportTimer: TimerHandle | undefined;
   /** The id of the cluster in which this worker has joined the queue; undefined before the first join. */
   #joinedClusterId: string | undefined;
+  /** The broker of the latest attempt to join. */
   #address: string | undefined;
-  /** The last broker that stayed silent. Other calls take turns at the brokers too, so it could be next again. */
-  #silentAddress: string | undefined;
   #failures = 0;
   #isNewStream = true;
   #left: Deferred<void> | undefined;
@@ -77,7 +76,9 @@ export class QueueMembership {
   join(): void {
     const { metadata, connections } = this.#deps;
     const { clusterId } = metadata.view;
-    this.#address = metadata.anyBroker.pick(this.#silentAddress);
+    // An attempt at a silent broker costs `SILENCE_MS`, so avoid the one that has just failed, and the fenced ones.
+    const fenced = metadata.view.brokers().filter((broker) => broker.fenced);
+    this.#address = metadata.anyBroker.pick(this.#address, ...fenced.map(({ address }) => address));
     const channel = connections.channel(this.#address);
     const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
       onMessage: (answer) => {
@@ -119,7 +120,6 @@ export class QueueMembership {
     this.#timer = this.#deps.ports.timers.after(this.#deps.connections.allowing(withinMs), () => {
       const error = new RpcError('CANCELLED', `the broker has not answered for ${withinMs} ms`);
       const stream = this.#stream;
-      this.#silentAddress = this.#address;
       this.#onEnd(error);
       stream?.cancel(error);
     });

@@ -76,3 +76,23 @@ test(
     expect((await runOne(scene)).tookMs).toBeLessThan(1_500);
   }, 3),
 );
+
+test(
+  'idle workers that have joined at a broker which loses power join at another, and raise no alarm',
+  queueScenario(async (scene) => {
+    const workers = await Promise.all([...'abcdefghi'].map((name) => scene.worker(name)));
+    for (const worker of workers) scene.work(worker);
+    await scene.world.sleep(1_000);
+    await scene.cluster.process(0).kill({ unsynced: 'lose', silent: true });
+    const alarms = new Set<string>();
+    for (let look = 0; look < 500; look++) {
+      await scene.world.sleep(40);
+      for (const { client } of workers)
+        for (const { problems } of client.health().readers)
+          for (const { message } of problems) alarms.add(message);
+    }
+    expect([...alarms]).toEqual([]);
+    const queue = await scene.queues.describe('crew');
+    expect(queue.workers).toHaveLength(workers.length);
+  }, 3),
+);
