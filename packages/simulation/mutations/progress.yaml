@@ -3,7 +3,7 @@
   edits:
     - file: client/src/queue/queue-membership.ts
       right: |-
-        metadata.anyBroker.pick(this.#silentAddress);
+        metadata.anyBroker.pick(this.#address, ...fenced.map(({ address }) => address));
       wrong: |-
         metadata.anyBroker.pick();
   caughtBy: { scenario: progress, profile: stale-watches, seed: 8 }

@@ -75,7 +75,7 @@
         else this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
       wrong: |-
         this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
-  caughtBy: { scenario: queues, seed: 8 }
+  caughtBy: { scenario: queues, seed: 4 }
   says: S3 miscounted|unfounded-dead-letter
 
 - name: share-lock-timer-forgotten

@@ -50,5 +50,5 @@
         Math.max(assumedMs, nowMs + waitMs)
       wrong: |-
         assumedMs
-  caughtBy: { scenario: rate-limit, seed: 16 }
+  caughtBy: { scenario: rate-limit, seed: 28 }
   says: S5
