@@ -1,6 +1,7 @@
 /** Workers without jobs send little, and are still there when they are needed. */
 import { defined } from '@relevo/base/assert';
 import { expect, test } from 'vitest';
+import { upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
 
@@ -80,13 +81,13 @@ test(
 test(
   'idle workers that have joined at a broker which loses power join at another, and raise no alarm',
   queueScenario(async (scene) => {
-    const workers = await Promise.all([...'abcdefghi'].map((name) => scene.worker(name)));
+    const workers = await Promise.all(upTo(24).map((n) => scene.worker(`worker-${n}`)));
     for (const worker of workers) scene.work(worker);
     await scene.world.sleep(1_000);
     await scene.cluster.process(0).kill({ unsynced: 'lose', silent: true });
     const alarms = new Set<string>();
-    for (let look = 0; look < 500; look++) {
-      await scene.world.sleep(40);
+    for (let look = 0; look < 250; look++) {
+      await scene.world.sleep(80);
       for (const { client } of workers)
         for (const { problems } of client.health().readers)
           for (const { message } of problems) alarms.add(message);
