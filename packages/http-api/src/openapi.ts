@@ -5,7 +5,7 @@ import { ROUTES } from './api.ts';
 import { CONTENT_CODINGS } from './limits.ts';
 import { NamedSchemas } from './named-schemas.ts';
 import type { Schema } from './named-schemas.ts';
-import { hasJsonBody, problem } from './route.ts';
+import { hasJsonBody, problem, warnings } from './route.ts';
 import type { Route } from './route.ts';
 
 export function openApiDocument(): object {
@@ -83,7 +83,9 @@ function operationOf(operationId: string, route: Route, schemas: NamedSchemas): 
         description: 'Done.',
         content: contentOf(
           'Response',
-          isStream ? { 'text/event-stream': eventOf(output) } : { 'application/json': output },
+          isStream
+            ? { 'text/event-stream': eventOf(output) }
+            : { 'application/json': withWarnings(output) },
         ),
       },
       default: { $ref: '#/components/responses/problem' },
@@ -91,12 +93,18 @@ function operationOf(operationId: string, route: Route, schemas: NamedSchemas): 
   };
 }
 
+/** Any response may have `warnings`, whether or not its route declares them. */
+const withWarnings = (output: z.ZodType): z.ZodType =>
+  output instanceof z.ZodObject && !('warnings' in output.shape)
+    ? output.extend({ warnings })
+    : output;
+
 const eventOf = (message: z.ZodType): z.ZodType =>
   z.object({
     event: z.enum(['message', 'ready', 'problem']).optional(),
     id: z.string().optional(),
     data: z.string().meta({
       contentMediaType: 'application/json',
-      contentSchema: schemaOf(z.union([message, z.strictObject({}), problem])),
+      contentSchema: schemaOf(z.union([message, z.strictObject({ warnings }), problem])),
     }),
   });

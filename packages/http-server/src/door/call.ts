@@ -59,6 +59,8 @@ export interface Call {
   readonly signal: AbortSignal;
   /** Counts the response's records against the broker's memory limit for fetches, until the response is sent. */
   readonly reservation: Reservation;
+  /** What the request says in vain, or probably by mistake. A JSON response lists these in `warnings`. */
+  readonly warnings: Set<string>;
 }
 
 export interface StreamEvent<Data> {

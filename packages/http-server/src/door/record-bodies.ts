@@ -15,6 +15,7 @@ import { invalid } from './problems.ts';
 
 /** How many records and headers, in total, are converted before yielding to the event loop. */
 const PARTS_PER_TURN = 2_000;
+const PAGE_FIELDS: readonly string[] = ['cursor', 'atEnd', 'skipped', 'warnings'];
 const ADVICE =
   'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value';
 
@@ -97,8 +98,8 @@ export async function recordsIn(
 
 function listed(text: string): Item[] {
   // Ignore the other fields of a page, so that the response to a read can be posted back unchanged.
-  const { records, cursor: _, atEnd: __, skipped: ___, ...others } = jsonObject(text, ADVICE);
-  if (!Array.isArray(records) || Object.keys(others).length > 0)
+  const { records, ...others } = jsonObject(text, ADVICE);
+  if (!Array.isArray(records) || Object.keys(others).some((name) => !PAGE_FIELDS.includes(name)))
     throw invalid(`the body must have only a list "records": ${ADVICE}`);
   checkCount(records.length);
   const textOf = lazyMembers(() => lazyMembers(() => text)('records'));

@@ -78,7 +78,7 @@ export class Requests {
     return (reply, origin) =>
       this.#inSession(route, reply, origin, async (admitted) => {
         const { request } = reply;
-        const { caller, signal, reservation } = admitted;
+        const { caller, signal, reservation, warnings } = admitted;
         await this.#throttle(
           caller,
           request.socket,
@@ -104,13 +104,15 @@ export class Requests {
           return this.#streams.send(result as AsyncIterable<StreamEvent<unknown>>, reply, call);
         if (showsRecords) signal.throwIfAborted();
         const answer = result ?? {};
-        let bytes = encoded.get(answer);
+        const isShared = warnings.size === 0 && Object.isFrozen(answer);
+        let bytes = isShared ? encoded.get(answer) : undefined;
         if (bytes === undefined) {
-          const text = (showsRecords ? jsonWithRaw : JSON.stringify)(route.output.parse(answer));
+          const output = withWarnings(route.output.parse(answer), warnings);
+          const text = (showsRecords ? jsonWithRaw : JSON.stringify)(output);
           if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
           // Send bytes: given a string, the socket would keep both it and an encoded copy.
           bytes = Buffer.from(`${text}\n`);
-          if (typeof answer === 'object' && Object.isFrozen(answer)) encoded.set(answer, bytes);
+          if (isShared && typeof answer === 'object') encoded.set(answer, bytes);
         }
         reservation.set(bytes.length);
         return void reply.type('application/json; charset=utf-8').send(bytes);
@@ -176,6 +178,7 @@ export class Requests {
         headers,
         signal: ending.signal,
         reservation,
+        warnings: new Set(),
       });
     } finally {
       unwatch();
@@ -226,6 +229,13 @@ export class Requests {
     this.#counted.add(socket);
     if (waitMs > 0) await sleepOrYield(timers, waitMs);
   }
+}
+
+/** Adds the warnings about a request to those that the route's output has of its own. */
+function withWarnings(output: unknown, added: ReadonlySet<string>): unknown {
+  if (added.size === 0) return output;
+  const fields: { warnings?: readonly string[] } = Object(output);
+  return { ...fields, warnings: [...(fields.warnings ?? []), ...added] };
 }
 
 function releaseWhenSent(reservation: Reservation, response: ServerResponse, socket: Socket): void {
