@@ -81,7 +81,7 @@ export interface KeyedSend extends Pick<
    */
   readonly encode?: ((schemaIds?: SchemaIds) => Promise<Encoded>) | undefined;
   /** Fields to add to the records. A retry uses those of the first attempt, even if it sends others. */
-  readonly details?: RecordDetails;
+  readonly details?: RecordDetails | undefined;
   /** A number that tells this send and its retries from other sends with the same idempotency key. */
   readonly sendId?: number;
 }
@@ -211,11 +211,13 @@ export class KeyedSends {
     const { records, schemaIds }: Encoded = request.encode
       ? await request.encode((await this.#storedPlan(store, digest))?.schemaIds)
       : request;
-    const refusal = relay.payloadChecks.isOn(topic)
-      ? await relay.payloadChecks.refusalOf(caller, topic, records)
-      : undefined;
-    // Refuse records that fail schema validation, unless this request is a retry. The first attempt
-    // passed validation and may be partly written, so it must be completed.
+    const detailed = records.map((record) => withDetails(record, request));
+    const broken = relay.producer.refusalByRules(topic.name, detailed);
+    let refusal = broken && (await broken);
+    if (relay.payloadChecks.isOn(topic))
+      refusal ??= await relay.payloadChecks.refusalOf(caller, topic, records);
+    // Refuse invalid records, unless this request is a retry. The first attempt passed validation
+    // and may be partly written, so it must be completed.
     if (refusal !== undefined && (await this.#storedPlan(store, digest)) === undefined)
       throw refusal;
     const own =
@@ -466,7 +468,7 @@ function isCutOff(
   throw new KeyReused('INVALID_REQUEST', message);
 }
 
-function withDetails(record: PlainRecord, { details }: Plan): PlainRecord {
+function withDetails(record: PlainRecord, { details }: Pick<Plan, 'details'>): PlainRecord {
   if (details === undefined) return record;
   const added = details.headers.map(([key, value]) => ({ key, value: utf8Encode(value) }));
   return {
@@ -509,12 +511,9 @@ function batchesOf(
 ): NumberedBatch[] {
   const [id, epoch] = [producerId(plan.id), producerEpoch(plan.epoch)];
   const before = new Map<number, readonly [batches: number, records: number]>();
-  const plain = portionsOf(
-    name,
-    records.map((record) => withDetails(record, plan)),
-    plan,
-  );
-  const portions = plan.trace ? tracedPortions(plain, records, plan.trace, plan.wallMs) : plain;
+  const detailed = records.map((record) => withDetails(record, plan));
+  const plain = portionsOf(name, detailed, plan);
+  const portions = plan.trace ? tracedPortions(plain, detailed, plan.trace, plan.wallMs) : plain;
   return portions.map((portion) => {
     const { partition, bytes, batchBytesMax } = portion;
     const [count, baseSequence] = before.get(partition) ?? [0, 0];

@@ -93,7 +93,7 @@ export function jobRecord(
 ): JobRecord {
   const timestampMs = record.timestampMs ?? wallMs;
   if (!(timestampMs >= TIMESTAMP_MIN_MS && timestampMs <= TIMESTAMP_MAX_MS)) {
-    const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
+    const message = `record ${index} of the call: timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
     throw new ApiError('INVALID_TIMESTAMP', message);
   }
   // Validate the record's header for delayed delivery before batching. If it were invalid, the

@@ -30,6 +30,7 @@ import { Held, JobQueue, assertRoomInAll } from './plain-queue.ts';
 import { portionsOf, receiptsOf } from './portions.ts';
 import type { Layout, Portion } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
+import { refusalByRules } from './topic-rules.ts';
 import type { Caller } from '../core/caller.ts';
 import type { PayloadChecks } from '../schemas/payload-checks.ts';
 
@@ -83,8 +84,8 @@ export class PlainProducer {
   }
 
   /**
-   * Writes the records, and returns a receipt for each. With a `sender`, they are first checked
-   * against the topic's schemas, and none is written if one is invalid.
+   * Writes the records, and returns a receipt for each. None is written if one breaks the topic's
+   * rules or, with a `sender`, does not fit the topic's schemas.
    */
   async send(request: SendRequest, sender?: Caller): Promise<Receipt[]> {
     const { records, receiptTokens = false } = request;
@@ -99,6 +100,10 @@ export class PlainProducer {
     }
     const numbers = numbersOf(request, acks);
     const topic = await this.topic(request.topic, records);
+    // A numbered call is one batch, and may be a retry, so its leader decides alone.
+    const broken = numbers === undefined ? this.refusalByRules(topic.name, records) : undefined;
+    const confirmed = broken && (await broken);
+    if (confirmed !== undefined) throw confirmed;
     const { payloadChecks } = this.#deps;
     const refusal =
       sender && payloadChecks.isOn(topic)
@@ -239,6 +244,19 @@ export class PlainProducer {
   settingsOf(name: string): TopicSettings {
     const { image, topicDefaults } = this.#deps;
     return topicSettings(image().topicsByName.get(name)?.config ?? new Map(), topicDefaults);
+  }
+
+  /**
+   * Returns undefined at once if the topic's rules allow the records. Otherwise it refreshes the
+   * metadata, because the rules may just have changed, and resolves to the error if they still do not.
+   */
+  refusalByRules(
+    name: string,
+    records: readonly PlainRecord[],
+  ): Promise<ApiError | undefined> | undefined {
+    const refusal = (): ApiError | undefined =>
+      refusalByRules(records, this.settingsOf(name), this.#deps.clock.wallMs());
+    return refusal() && this.#deps.untilCurrent().then(refusal);
   }
 
   limitOf(topic: LiveTopic): SizeLimit {
