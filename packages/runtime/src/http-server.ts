@@ -5,6 +5,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Origin } from '@relevo/base/ports';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ConnectionLimiter } from './client-limits.ts';
+import { HEADER_BYTES_MAX, refuse, refuseUnparsed } from './http-refusals.ts';
 import type { PromMetrics } from './metrics.ts';
 import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
@@ -37,8 +38,6 @@ const WARNINGS_MAX = 20;
 const IDLE_MS = 30_000;
 /** The timeout of HTTP API requests. It is longer than any wait that a request can ask for. */
 const SILENCE_MS = 120_000;
-/** The size limit for a request's URL and headers. It is high, as a read cursor has an offset for each partition. */
-const HEADER_BYTES_MAX = 64 * 1024;
 
 export interface HttpServer {
   /** host:port, with the actual port. */
@@ -55,17 +54,25 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const origins = new WeakMap<Socket, Origin>();
   const originOf = (socket: Socket): Origin =>
     origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
-  const passOn = options.others && passingOn(options.others, originOf, options.clients);
+  const passOn = options.others ? passingOn(options.others, originOf, options.clients) : noRoute;
   const app = fastify({
     logger: false,
     forceCloseConnections: true,
     requestTimeout: SILENCE_MS,
-    http: { maxHeaderSize: HEADER_BYTES_MAX },
-    ...(passOn && {
-      frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply),
-    }),
+    // Node.js and fastify would refuse these requests without naming the cause.
+    http: { maxHeaderSize: HEADER_BYTES_MAX, requireHostHeader: false },
+    return503OnClosing: false,
+    clientErrorHandler: refuseUnparsed,
+    frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply),
   });
-  app.addHook('onRequest', ({ is404 }, reply, next) => (is404 && passOn ? passOn(reply) : next()));
+  app.server.on('checkExpectation', (_, response) =>
+    refuse(response, 417, 'the header Expect can only be 100-continue: leave it out'),
+  );
+  app.addHook('onRequest', ({ is404, raw }, reply, next) => {
+    if (raw.httpVersion === '1.1' && raw.headers.host === undefined)
+      return refuse(reply.hijack().raw, 400, 'HTTP/1.1 needs the header Host: add it');
+    return is404 ? passOn(reply) : next();
+  });
   const refusalOf = async ({ socket, headers }: FastifyRequest): Promise<unknown> =>
     options.admit?.(originOf(socket), headers.authorization).catch((error: unknown) => error);
   app.get('/metrics', async (request, reply) => {
@@ -137,24 +144,25 @@ function passingOn(
     const refusal = clients?.admitHttp(
       `${request.socket.remoteAddress}:${request.socket.remotePort}`,
     );
-    if (refusal !== undefined) {
-      const headers = {
-        'content-type': 'application/problem+json',
-        'retry-after': '1',
-        connection: 'close',
-      };
-      const { code, message: detail } = refusal;
-      const problem = { title: 'Service Unavailable', status: 503, code, detail, retriable: true };
-      raw.writeHead(503, headers).end(`${JSON.stringify(problem)}\n`);
-      return;
-    }
+    if (refusal !== undefined) return refuse(raw, 503, refusal.message, refusal.code);
     request.socket.setTimeout(SILENCE_MS);
     (handler ??= create()).then(
       (handle) => handle(request.raw, raw, originOf(request.socket)),
       (error: unknown) =>
-        raw.writeHead(500).end(`the HTTP API cannot be loaded: ${messageOf(error)}\n`),
+        refuse(
+          raw,
+          500,
+          `the HTTP API cannot be loaded: ${messageOf(error)}`,
+          'UNKNOWN_SERVER_ERROR',
+        ),
     );
   };
+}
+
+function noRoute(reply: FastifyReply): void {
+  const detail =
+    'this port serves only GET /metrics, /healthz and /readyz: for the HTTP API, use a broker that has http.api=true';
+  refuse(reply.hijack().raw, 404, detail, 'RESOURCE_NOT_FOUND');
 }
 
 function statusOf(refusal: unknown): number {

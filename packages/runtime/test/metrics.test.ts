@@ -108,6 +108,10 @@ test('over HTTP: metrics, health and readiness', async () => {
     unready = undefined;
     expect((await get('/readyz')).status).toBe(200);
     expect((await get('/nothing')).status).toBe(404);
+    expect(await get('/v1/topics')).toMatchObject({
+      type: 'application/problem+json',
+      text: expect.stringContaining('http.api=true'),
+    });
     const [host = '', port] = server.address.split(':');
     const again = startHttpServer({
       host,

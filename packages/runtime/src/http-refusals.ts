@@ -1,0 +1,64 @@
+/** Refusals of requests that never reach the HTTP API, in the API's format: `application/problem+json`. */
+import { STATUS_CODES } from 'node:http';
+import type { ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { ErrorCode } from '@relevo/base/errors';
+
+/** The size limit for a request's URL and headers. It is high, as a read cursor has an offset for each partition. */
+export const HEADER_BYTES_MAX: number = 64 * 1024;
+/** How long a refused client may go on sending. Closing at once would reset the connection, and lose the response. */
+const LINGER_MS = 2_000;
+const PROBLEM_TYPE = 'application/problem+json';
+
+type Refusal = readonly [status: number, detail: string, code?: ErrorCode];
+
+/** An error of a server's `clientError` event. */
+interface ClientError {
+  readonly code?: string;
+  readonly reason?: string;
+  readonly rawPacket?: unknown;
+}
+
+/** Answers a request with a problem, and closes its connection. */
+export function refuse(response: ServerResponse, ...refusal: Refusal): void {
+  const [status] = refusal;
+  if (status === 503) response.setHeader('retry-after', '1');
+  response.statusCode = status;
+  response.setHeader('content-type', PROBLEM_TYPE).setHeader('connection', 'close');
+  response.end(problemText(refusal));
+}
+
+/** Answers bytes that Node.js cannot parse as a request, and closes their connection. */
+export function refuseUnparsed(error: ClientError, socket: Socket): void {
+  const isMalformed = error.code?.startsWith('HPE_') === true;
+  if (socket.writable && (isMalformed || error.code === 'ERR_HTTP_REQUEST_TIMEOUT')) {
+    const refusal: Refusal = isMalformed
+      ? refusalOf(error)
+      : [408, 'the request did not arrive in time: check its Content-Length', 'REQUEST_TIMED_OUT'];
+    const body = problemText(refusal);
+    socket.end(
+      `HTTP/1.1 ${refusal[0]} ${STATUS_CODES[refusal[0]]}\r\ncontent-type: ${PROBLEM_TYPE}\r\n` +
+        `content-length: ${Buffer.byteLength(body)}\r\nconnection: close\r\n\r\n${body}`,
+    );
+    setTimeout(() => socket.destroy(), LINGER_MS).unref();
+  }
+  // Only a parser that has failed is sure to make no request of the bytes that follow.
+  if (!isMalformed) socket.destroy();
+}
+
+function refusalOf({ code, reason, rawPacket }: ClientError): Refusal {
+  if (code === 'HPE_HEADER_OVERFLOW')
+    return [431, `the URL and the headers have more than ${HEADER_BYTES_MAX} bytes: send less`];
+  const start = Buffer.isBuffer(rawPacket) ? rawPacket.toString('utf8', 0, 1_000) : '';
+  const [, url = ''] = /^[A-Z]+ (.*) HTTP\/1\.[01]\r/.exec(start) ?? [];
+  const encoded = url.replaceAll(/[^!-~]+/g, encodeURIComponent);
+  if (encoded === url && code !== 'HPE_INVALID_URL')
+    return [400, `the request is not valid HTTP/1.1: ${reason}`];
+  const advice = encoded === url ? '' : `, as in ${encoded}`;
+  return [400, `a URL can have only ASCII, and no spaces: percent-encode the rest${advice}`];
+}
+
+function problemText([status, detail, code = 'INVALID_REQUEST']: Refusal): string {
+  const retriable = status === 503 || status === 408;
+  return `${JSON.stringify({ title: STATUS_CODES[status], status, code, detail, retriable })}\n`;
+}
