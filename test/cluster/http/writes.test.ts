@@ -1,5 +1,7 @@
 /** What the answer to a write says, and what is stored. */
 import { execFile } from 'node:child_process';
+import { connect } from 'node:net';
+import { text as textOf } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync, constants } from 'node:zlib';
 import { Relevo } from '@relevo/client';
@@ -217,6 +219,221 @@ describe('trace context', () => {
     expect(headers['access-control-allow-headers']).toMatch(
       /content-encoding.*traceparent, tracestate/,
     );
+  });
+});
+
+describe('a request with a record that the topic refuses writes nothing', () => {
+  const settings = { 'cleanup.policy': 'compact', 'message.timestamp.before.max.ms': 1e9 };
+
+  test.each(
+    [
+      ['future', { timestamp: Date.now() * 1000 }, /record 1 .*after.max.ms/],
+      ['past', { timestamp: 1798478743 }, /record 1 .*before.max.ms/],
+      ['keyless', { key: null }, /record 1 .*no key/],
+    ].flatMap((row) => [
+      [...row, {}],
+      [...row, { 'idempotency-key': 'k' }],
+    ]),
+  )('%s (%#)', async (name, slip, detail, headers) => {
+    const topic = name + Object.keys(headers).length;
+    await api.ok('POST /v1/topics', { name: topic, partitions: 2, settings });
+    const [first, second] = [0, 1].map((n) => ({ partition: n, key: 'k', value: n }));
+    const records = [first, { ...second, ...slip }];
+    const refused = await api.send(`POST /v1/topics/${topic}/records`, { records }, headers);
+    expect(refused.json).toMatchObject({ status: 400, detail: expect.stringMatching(detail) });
+    await write(topic, [first, second], headers);
+    expect(await readAll(api, topic)).toHaveLength(2);
+  });
+
+  test('but a repeat gets its receipts after the topic has become stricter', async () => {
+    await create('stricter');
+    const send = () => write('stricter', [{ value: 1 }], { 'idempotency-key': 'k' });
+    const first = await send();
+    await api.ok('PATCH /v1/topics/stricter/settings', { set: settings });
+    expect(await send()).toEqual(first);
+  });
+});
+
+describe('webhooks and shippers', () => {
+  const SIGNED = { 'X-Hub-Signature-256': 'sha256=ab', 'X-GitHub-Event': 'push' };
+  const EVENT = { 'ce-specversion': '1.0', 'ce-id': '7' };
+  const headersOf = ({ headers }) => Object.fromEntries(headers.map((one) => [one.key, one.value]));
+
+  test('named headers are kept, and logins and cookies never', async () => {
+    const query = '?raw&keepHeaders=X-Hub-Signature-256,x-github-*';
+    expect(await api.ok(WRITE + query, '{ "n": 1 }', SIGNED)).not.toHaveProperty('warnings');
+    const stored = await last('values=text');
+    expect([stored.value, headersOf(stored)]).toEqual([
+      '{ "n": 1 }',
+      { 'x-hub-signature-256': 'sha256=ab', 'x-github-event': 'push' },
+    ]);
+    const secrets = { cookie: 'hush', 'proxy-authorization': 'hush', 'x-gitlab-token': 'hush' };
+    const subject = Buffer.from('Zoë').toString('latin1');
+    const all = await api.ok(`${WRITE}?raw&keepHeaders=*`, Buffer.from('x'), {
+      ...secrets,
+      subject,
+    });
+    expect(all.warnings).toEqual(matching(/cookie/, /proxy-authorization/, /x-gitlab-token/));
+    expect(headersOf(await last())).toMatchObject({ subject: 'Zoë' });
+    expect(JSON.stringify(await last())).not.toContain('hush');
+    const refused = await api.send(`${WRITE}?raw&keepHeaders=Authorization`, 'x');
+    expect(refused.json.detail).toMatch(/authorization.*never stored/);
+  });
+
+  test('headers that are dropped, or asked for in vain, are named', async () => {
+    expect((await api.ok(`${WRITE}?raw`, 'x', SIGNED)).warnings).toEqual(
+      matching(/\?keepHeaders=x-hub-signature-256,x-github-event/),
+    );
+    expect((await api.send(WRITE, { n: 1 }, EVENT)).json.detail).toMatch(
+      /\?raw=true.*keepHeaders=ce-specversion,ce-id/,
+    );
+    expect((await api.ok(`${WRITE}?raw&keepHeaders=ce-*,x-sing`, 'x', EVENT)).warnings).toEqual(
+      matching(/no header x-sing/),
+    );
+  });
+
+  test('a redelivery that is signed anew is a repeat', async () => {
+    await create('hooks');
+    const traceparent = `00-${'a'.repeat(32)}-${'1'.repeat(16)}-01`;
+    const deliver = (signature: string) =>
+      api.ok('POST /v1/topics/hooks/records?raw&keepHeaders=signature', 'x', {
+        'idempotency-key': 'k',
+        traceparent,
+        signature,
+      });
+    expect(await deliver('first')).toEqual(await deliver('second'));
+    expect((await readAll(api, 'hooks')).map(headersOf)).toEqual([
+      { signature: 'first', traceparent },
+    ]);
+  });
+
+  test('kept headers count towards the limits of a body', async () => {
+    const send = (lines: number, bytes: number) =>
+      api.send(`${WRITE}?split=lines&keepHeaders=a`, 'x\n'.repeat(lines), { a: 'x'.repeat(bytes) });
+    expect([(await send(1, 9_000)).status, (await send(5_000, 4_000)).status]).toEqual([413, 413]);
+  });
+
+  test.each([
+    ['lines', '\uFEFF{"message":"Zoë"}\r\n\r\n  at main()\n', ['{"message":"Zoë"}', '  at main()']],
+    ['lines', Buffer.from('\uFEFFà\r\nb', 'utf16le'), ['à', 'b']],
+    ['lines', Buffer.from('a\n\xe9', 'latin1'), ['a', '6Q==']],
+    [
+      'items',
+      '[{"id":9007199254740993},\n "text", 1.10]',
+      ['{"id":9007199254740993}', 'text', '1.10'],
+    ],
+  ])('?split=%s makes a value of each (%#)', async (split, body, values) => {
+    const { receipts, warnings } = await api.ok(`${WRITE}?split=${split}&key=web`, body);
+    expect(warnings).toBeUndefined();
+    expect(await readAll(api, 'any', `from=${receipts[0].offset}&values=text`)).toMatchObject(
+      values.map((value) => ({ key: 'web', value })),
+    );
+  });
+
+  test.each([
+    ['', 'application/x-ndjson', '{"message":"a"}\n', /line 1.*\?split=lines/],
+    ['', 'application/x-ndjson', 'started\n', /line 1.*\?split=lines/],
+    ['', 'application/json', '{"message":"a"}\n{"message":"b"}', /\?split=lines/],
+    ['', 'application/json', '[{"message":"a"}]', /\?split=items/],
+    ['', 'text/plain', '{"message":"a"}\n{"message":"b"}', /\?split=lines/],
+    ['', 'application/cloudevents-batch+json', '[{"id":"1"}]', /\?split=items/],
+    ['?split=lines', 'application/json', '[{"message":"a"}]', /\?split=items/],
+    ['?split=lines', 'application/json', '{\n"message":"a"\n}', /one JSON document/],
+    ['?split=lines', 'text/plain', gzipSync('a'), /Content-Encoding: gzip/],
+    ['?split=items', 'application/json', '{"a":1}\n{"a":2}', /\?split=lines/],
+    ['?split=items&raw', 'application/json', '[1]', /only one/],
+  ])('"%s" with %s names the way to send it (%#)', async (query, type, body, advice) => {
+    const { json } = await api.send(WRITE + query, body, { 'content-type': type });
+    expect(json.detail ?? json.warnings?.join()).toMatch(advice);
+  });
+});
+
+describe('what a route does not use', () => {
+  const withBody = (line: string, body: string) =>
+    api.send(line, body, { 'content-length': body.length });
+
+  test('a deletion refuses a body, unless it is empty', async () => {
+    await create('doomed');
+    await api.ok('POST /subjects/doomed/versions', { schema: '"string"' });
+    for (const path of ['/v1/topics/doomed/records', '/v1/topics/doomed', '/subjects/doomed']) {
+      const { status, text } = await withBody(`DELETE ${path}`, '{"dryRun":true}');
+      expect([status, text]).toEqual([400, expect.stringContaining('nothing was deleted')]);
+    }
+    for (const body of [' { }\n', 'null', '""'])
+      expect((await withBody('DELETE /v1/topics/doomed/records', body)).status).toBe(200);
+    expect((await withBody('DELETE /v1/topics/doomed/records', '[]')).status).toBe(400);
+    expect((await withBody('DELETE /v1/topics/doomed', '[]')).status).toBe(200);
+    await api.ok('DELETE /subjects/doomed');
+  });
+
+  test('a read warns of a body, and only its own caller', async () => {
+    for (const line of ['GET /v1/topics/any/records', 'GET /v1/topics']) {
+      expect((await withBody(line, '{"limit":1}')).json.warnings).toEqual(matching(/body.*query/));
+      expect(await api.ok(line)).not.toHaveProperty('warnings');
+    }
+  });
+
+  test.each([
+    ['/any/search?limit=1', { limit: 2 }, {}, /limit.*the body/],
+    ['/any/search', { topic: 'other' }, {}, /topic.*the path/],
+    ['', { name: 'once' }, { 'idempotency-key': 'k' }, /Idempotency-Key/],
+    ['/any/records?raw&key=Zo%EB', 'x', {}, /percent/],
+  ])('POST /v1/topics%s with %j warns', async (path, body, headers, warning) => {
+    const { warnings } = await api.ok(`POST /v1/topics${path}`, body, headers);
+    expect(warnings).toEqual(matching(warning));
+  });
+});
+
+describe('the spellings of common clients', () => {
+  test.each(['True', '1'])('?raw=%s', async (flag) => {
+    await api.ok(`${WRITE}?raw=${flag}&encode=False&tokens=0`, flag);
+    expect((await last('values=text')).value).toBe(flag);
+  });
+
+  test('lists in a query', async () => {
+    await api.ok('POST /v1/topics', { name: 'listed', partitions: 3 });
+    await write(
+      'listed',
+      [0, 1, 2].map((n) => ({ partition: n, value: n })),
+    );
+    for (const query of ['p=0&p=2', 'p[]=0&p[]=2', 'p%5B0%5D=0&p%5B1%5D=2', 'p=[0,+2]']) {
+      const records = await readAll(api, 'listed', query.replaceAll('p', 'partitions'));
+      expect(records.map(({ value }) => value).toSorted()).toEqual([0, 2]);
+    }
+    for (const query of ['partitions=', 'partitions=[]'])
+      expect((await api.send(`DELETE /v1/topics/listed/records?${query}`)).status).toBe(400);
+  });
+
+  test('null is a field that is left out, but never widens a change to all', async () => {
+    await api.ok('POST /v1/topics/any/search', { cursor: null, limit: null });
+    const { json } = await api.send('POST /v1/groups/g/reset', { topics: null, execute: true });
+    expect(json.detail).toMatch(/topics.*null/);
+  });
+});
+
+describe("a refusal by Node.js's parser is a problem that names its cause", () => {
+  test('curl with a URL that is not percent-encoded', async () => {
+    const url = `http://${cluster.broker(1).httpAddress}/v1/topics/any/records?raw=true&key=Zoë`;
+    const { stdout } = await promisify(execFile)('curl', ['-sd', 'x', '--noproxy', '*', url]);
+    expect(JSON.parse(stdout).detail).toMatch(/percent-encode.*key=Zo%C3%AB/);
+  });
+
+  const HOST = 'Host: localhost\r\nConnection: close';
+  test.each([
+    [`GET /v1/topics/a b HTTP/1.1\r\n${HOST}`, 400, /percent-encode.*a%20b/],
+    [`GET /v1/topics HTTP/1.1\r\n${HOST}\r\nmy header: 1`, 400, /header token/],
+    [`POST /v1/topics HTTP/1.1\r\n${HOST}\r\nContent-Length: x`, 400, /Content-Length/],
+    [`POST /v1/topics HTTP/1.1\r\n${HOST}\r\nContent-Type: json`, 415, /Content-Type.*json/],
+    [`GET /v1/topics HTTP/1.1\r\n${HOST}\r\na: ${'x'.repeat(200_000)}`, 431, /65536 bytes/],
+    [`GET /v1/topics HTTP/1.1\r\n${HOST}\r\nExpect: more`, 417, /Expect/],
+    ['GET /v1/topics HTTP/1.1\r\nConnection: close', 400, /Host/],
+  ])('request %#', async (head, status, detail) => {
+    const [host, port] = cluster.broker(1).httpAddress.split(':');
+    const socket = connect(Number(port), host);
+    socket.write(`${head}\r\n\r\n`);
+    const [headers, body] = (await textOf(socket)).split('\r\n\r\n');
+    expect(headers).toMatch(new RegExp(`^HTTP/1.1 ${status} .*application/problem\\+json`, 's'));
+    expect(JSON.parse(body)).toMatchObject({ status, detail: expect.stringMatching(detail) });
   });
 });
 

@@ -54,7 +54,16 @@ export const RECORD_ROUTES = {
     input: z.strictObject({
       topic: name,
       raw: flag.describe('The body is one value, whatever its type.'),
-      key: short.optional().describe('For a raw body.'),
+      split: z
+        .enum(['lines', 'items'])
+        .optional()
+        .describe('Each line of the body, or each item of its JSON array, is one value.'),
+      key: short.optional().describe('For a raw or split body.'),
+      keepHeaders: short
+        .optional()
+        .describe(
+          'The request headers to store in each record, such as `ce-*,content-type`. Logins and cookies are never stored.',
+        ),
       partition: index.optional().describe('For records that name none.'),
       jobId: jobId
         .optional()

@@ -121,9 +121,7 @@ export function jsonText(body: Uint8Array): string {
   try {
     text = new TextDecoder(charsetOf(body), { fatal: true }).decode(body);
   } catch {
-    const coding = apparentCoding(body);
-    if (coding !== undefined)
-      throw invalid(`the body is compressed: send the header "Content-Encoding: ${coding}"`);
+    checkUncompressed(body);
     throw invalid('the body is not JSON, because it is not UTF-8 text: convert it');
   }
   const excess = excessIn(text);
@@ -134,21 +132,45 @@ export function jsonText(body: Uint8Array): string {
   return text;
 }
 
+/** Refuses a body that should be text, but is compressed without saying so. */
+export function checkUncompressed(body: Uint8Array): void {
+  const coding = apparentCoding(body);
+  if (coding !== undefined)
+    throw invalid(`the body is compressed: send the header "Content-Encoding: ${coding}"`);
+}
+
 export const charsetOf = (body: Uint8Array): string =>
   body[0] === 0xff ? 'utf-16le' : body[0] === 0xfe ? 'utf-16be' : 'utf-8';
+
+/** Whether a body says nothing. Some clients send `{}` or `null` when they are given no body. */
+export const isEmptyBody = (body: Uint8Array): boolean =>
+  body.length === 0 ||
+  /^(\{\s*\}|\[\s*\]|null|"")?$/.test(new TextDecoder(charsetOf(body)).decode(body).trim());
+
+/** Refuses a DELETE with a body. No route reads one, and it may be meant to limit what is deleted. */
+export function checkDeletionBody(method: string, body: Uint8Array, advice = ''): void {
+  if (method === 'DELETE' && !isEmptyBody(body))
+    throw invalid(
+      `nothing was deleted, because the body would be ignored: a DELETE takes its options from the query${advice}`,
+    );
+}
 
 /** Parses a body as a JSON object. On failure, `advice` tells the client what to send instead. */
 export function jsonObject(
   text: string,
   advice = 'send a JSON object',
 ): Readonly<Record<string, unknown>> {
-  let parsed: unknown;
-  try {
-    parsed = text.trim() === '' ? {} : JSON.parse(text);
-  } catch (error) {
-    throw invalid(`the body is not JSON (${messageOf(error)}): ${advice}`);
-  }
+  const parsed = parseBody(text, advice);
   if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed))
     return parsed as Record<string, unknown>;
   throw invalid(`the body is not an object: ${advice}`);
+}
+
+/** Parses a body as JSON of any kind. An empty body counts as `{}`. */
+export function parseBody(text: string, advice: string): unknown {
+  try {
+    return text.trim() === '' ? {} : JSON.parse(text);
+  } catch (error) {
+    throw invalid(`the body is not JSON (${messageOf(error)}): ${advice}`);
+  }
 }

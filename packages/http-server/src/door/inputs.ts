@@ -4,47 +4,102 @@ import { hasJsonBody } from '@relevo/http-api/route';
 import type { Route } from '@relevo/http-api/route';
 import type { FastifyRequest } from 'fastify';
 import type { z } from 'zod';
-import { jsonObject, jsonText } from './bodies.ts';
+import { checkDeletionBody, isEmptyBody, jsonObject, jsonText } from './bodies.ts';
 import { invalid } from './problems.ts';
 
 const ISSUES_MAX = 5;
-const SWITCH: ReadonlyMap<unknown, boolean> = new Map([
+const SWITCH: ReadonlyMap<string, boolean> = new Map([
   ['', true],
   ['true', true],
+  ['1', true],
   ['false', false],
+  ['0', false],
 ]);
+
+type Fields = Readonly<Record<string, unknown>>;
 
 /**
  * Makes the function that parses and validates a route's input. That function throws an ApiError
- * naming the invalid fields. Query parameters also work in place of a JSON body.
+ * naming the invalid fields, and adds what it ignores to `warnings`. Query parameters also work in
+ * place of a JSON body.
  */
-export function inputReader(route: Route): (request: FastifyRequest, body: Uint8Array) => unknown {
+export function inputReader(
+  route: Route,
+): (request: FastifyRequest, body: Uint8Array, warnings: Set<string>) => unknown {
   const types = new Map(
     Object.entries(schemaOf(route.input).properties ?? {}).map(([name, schema]) => [
       name,
       typeof schema === 'object' && schema.type,
     ]),
   );
-  const typed = (texts: unknown): object =>
-    Object.fromEntries(
-      Object.entries(texts ?? {}).map(([name, text]) => [name, fromText(text, types.get(name))]),
+  const typed = (texts: unknown): Fields => {
+    const joined = new Map<string, unknown>();
+    for (const [given, text] of Object.entries(texts ?? {})) {
+      // axios writes a list as `name[]=1&name[]=2`, and PHP as `name[0]=1&name[1]=2`.
+      const name = given.replace(/\[\d*\]$/, '');
+      joined.set(name, joined.has(name) ? [joined.get(name), text] : text);
+    }
+    return Object.fromEntries(
+      [...joined].map(([name, text]) => [name, fromText(text, types.get(name))]),
     );
+  };
+  // Many serializers write null for a field that is not set. But in a route that changes many things
+  // at once (it has `execute`), a missing filter means "all", and null may stand for an empty list.
+  const isSet = ([name, value]: [string, unknown]): boolean =>
+    value !== null || !types.has(name) || types.has('execute');
+  const fieldsIn = (body: Uint8Array): Fields =>
+    Object.fromEntries(Object.entries(jsonObject(jsonText(body))).filter(isSet));
   const fields = [...types.keys()].filter((name) => !route.path.includes(`{${name}}`)).join(', ');
+  const known = ` (this route has ${fields || 'no fields'})`;
   const explain = ({ code, path, message }: z.core.$ZodIssue): string => {
     if (path.length > 0) return `${path.join('.')}: ${message}`;
-    return code === 'unrecognized_keys'
-      ? `${message} (this route has ${fields || 'no fields'})`
-      : message;
+    return code === 'unrecognized_keys' ? message + known : message;
   };
-  return ({ query, params }, body) => {
-    const parsed = route.input.safeParse({
-      ...typed(query),
-      ...(hasJsonBody(route) && jsonObject(jsonText(body))),
-      ...typed(params),
-    });
+  return (request, body, warnings) => {
+    checkDeletionBody(route.method, body, known);
+    warnOfIgnored(route, request, body, warnings);
+    const sources = {
+      query: typed(request.query),
+      body: hasJsonBody(route) ? fieldsIn(body) : {},
+      path: typed(request.params),
+    };
+    const parsed = route.input.safeParse(merged(sources, warnings));
     if (parsed.success) return parsed.data;
     throw invalid(parsed.error.issues.slice(0, ISSUES_MAX).map(explain).join('; '));
   };
+}
+
+function warnOfIgnored(
+  route: Route,
+  { url, headers }: FastifyRequest,
+  body: Uint8Array,
+  warnings: Set<string>,
+): void {
+  if (route.method === 'GET') {
+    if (!isEmptyBody(body))
+      warnings.add('the body was ignored: a GET takes its options from the query');
+  } else if ('idempotency-key' in headers && route.headers?.['Idempotency-Key'] === undefined)
+    warnings.add('the header Idempotency-Key was ignored: only a write of records uses it');
+  try {
+    decodeURIComponent(url);
+  } catch {
+    warnings.add(
+      'a parameter is not percent-encoded UTF-8, and was taken as it is written: write % as %25',
+    );
+  }
+}
+
+/** Merges the fields of the parts of a request. If two parts disagree, the later one counts. */
+function merged(sources: Readonly<Record<string, Fields>>, warnings: Set<string>): Fields {
+  const all = new Map<string, unknown>();
+  for (const [part, fields] of Object.entries(sources)) {
+    for (const [name, value] of Object.entries(fields)) {
+      if (all.has(name) && JSON.stringify(all.get(name)) !== JSON.stringify(value))
+        warnings.add(`${name} was given with different values: the one in the ${part} was used`);
+      all.set(name, value);
+    }
+  }
+  return Object.fromEntries(all);
 }
 
 /**
@@ -54,8 +109,9 @@ export function inputReader(route: Route): (request: FastifyRequest, body: Uint8
 function fromText(text: unknown, type: unknown): unknown {
   if (type === 'array')
     return String(text)
+      .replace(/^\[(.*)\]$/, '$1')
       .split(',')
-      .map((part) => fromText(part, 'integer'));
+      .map((part) => fromText(part.trim(), 'integer'));
   if (type === 'integer') return /^-?\d+$/.test(String(text)) ? Number(text) : text;
-  return type === 'boolean' ? (SWITCH.get(text) ?? text) : text;
+  return type === 'boolean' ? (SWITCH.get(String(text).toLowerCase()) ?? text) : text;
 }

@@ -6,6 +6,7 @@ import type { Logger } from '@relevo/base/ports';
 import type { Problem } from '@relevo/http-api/api';
 import { BrokersDown } from '@relevo/services/core/admin';
 import { KeyReused } from '@relevo/services/relay/keyed-sends';
+import { errorCodes } from 'fastify';
 
 const STATUSES: Partial<Record<GrpcStatus, number>> = {
   INVALID_ARGUMENT: 400,
@@ -54,6 +55,11 @@ function statusOf(error: ApiError): number {
 
 function asApiError(error: unknown, logger: Logger): ApiError {
   if (error instanceof ApiError) return error;
+  if (error instanceof errorCodes.FST_ERR_CTP_INVALID_MEDIA_TYPE)
+    return new HttpError(
+      415,
+      'the header Content-Type is not a media type such as application/json',
+    );
   // Client errors raised by fastify itself keep their HTTP status.
   if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500)
     return new HttpError(Number(error.statusCode), error.message);

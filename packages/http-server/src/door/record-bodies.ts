@@ -10,16 +10,17 @@ import { recordIn } from '@relevo/http-api/record-json';
 import type { JsonRecord } from '@relevo/http-api/record-json';
 import { plainText } from '../stateless/record-codec.ts';
 import type { DecodedRecord, UnencodedRecord } from '../stateless/record-codec.ts';
-import { jsonObject, jsonText } from './bodies.ts';
+import { charsetOf, checkUncompressed, jsonObject, jsonText, parseBody } from './bodies.ts';
 import { invalid } from './problems.ts';
 
 /** How many records and headers, in total, are converted before yielding to the event loop. */
 const PARTS_PER_TURN = 2_000;
 const PAGE_FIELDS: readonly string[] = ['cursor', 'atEnd', 'skipped', 'warnings'];
 const ADVICE =
-  'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value';
+  'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value, ?split=lines for a value per line, or ?split=items for a value per item of an array';
 
-export type BodyFormat = 'json' | 'lines' | 'raw';
+/** `json` and `lines` hold records. The others hold bare values: one, one per line, or one per array item. */
+export type BodyFormat = 'json' | 'lines' | 'raw' | 'split-lines' | 'split-items';
 
 export interface SentRecord extends UnencodedRecord {
   /**
@@ -33,7 +34,14 @@ export interface SentRecord extends UnencodedRecord {
 export const mediaTypeOf = (contentType = ''): string =>
   contentType.split(';')[0]?.trim().toLowerCase() ?? '';
 
-export function formatOf(type: string, body: Uint8Array): BodyFormat {
+export function formatOf(
+  { raw, split }: CheckedInput<'writeRecords'>,
+  type: string,
+  body: Uint8Array,
+): BodyFormat {
+  if (raw && split !== undefined) throw invalid('use only one of ?raw and ?split');
+  if (split !== undefined) return `split-${split}`;
+  if (raw) return 'raw';
   if (/^application\/(x-)?(ndjson|jsonl|jsonlines)$/.test(type)) return 'lines';
   // Form encoding counts as JSON, because it is curl's default content type.
   if (type === 'application/json' || type === 'application/x-www-form-urlencoded') return 'json';
@@ -55,6 +63,8 @@ interface Item {
   readonly place: () => string;
   readonly text: () => string;
   readonly parsed: () => unknown;
+  /** What to try if the item is not a record. */
+  readonly advice?: string;
 }
 
 /** Parses the records in a request body. For a large body, it yields to the event loop at times. */
@@ -64,20 +74,19 @@ export async function recordsIn(
   { key, partition, encode }: CheckedInput<'writeRecords'>,
   timers: Timers,
 ): Promise<SentRecord[]> {
-  if (format === 'raw')
-    return [
-      {
-        key: key === undefined ? undefined : utf8Encode(key),
-        value: body,
-        partition,
-        forms: { key: 'string' },
-      },
-    ];
-  if (key !== undefined)
+  const keyBytes = key === undefined ? undefined : utf8Encode(key);
+  if (format === 'raw' || format === 'split-lines') {
+    const values = format === 'raw' ? [body] : splitLines(body);
+    return values.map((value) => ({ key: keyBytes, value, partition, forms: { key: 'string' } }));
+  }
+  if (key !== undefined && format !== 'split-items')
     throw invalid('?key is for a raw body: give each record its "key", or add ?raw=true');
+  const text = jsonText(body);
+  const items =
+    format === 'split-items' ? splitItems(text, key) : (format === 'json' ? listed : lines)(text);
   const records: SentRecord[] = [];
   let [headers, turnEnd] = [0, PARTS_PER_TURN];
-  for (const item of (format === 'json' ? listed : lines)(jsonText(body))) {
+  for (const item of items) {
     const [record, wantedTopic, forms] = converted(item, HEADERS_MAX - headers, encode);
     headers += record.headers.length;
     records.push({
@@ -112,18 +121,52 @@ function listed(text: string): Item[] {
 
 function lines(text: string): Item[] {
   if (/^\s*(\[|\{\s*[\r\n])/.test(text))
-    throw invalid('JSON lines have one whole object per line: jq -c converts the file');
+    throw invalid(
+      'JSON lines have one whole object per line: jq -c converts the file; ?split=items takes the items of an array as values',
+    );
   const items: Item[] = [];
+  const advice = ' (to store each whole line as a value, add ?split=lines)';
   for (const { 0: line, index } of text.matchAll(/\S[^\r\n]*/g)) {
     const place = (): string => `line ${text.slice(0, index).split(/\r\n?|\n/).length}`;
-    checkCount(items.push({ place, text: () => line, parsed: (): unknown => JSON.parse(line) }));
+    const parsed = (): unknown => JSON.parse(line);
+    checkCount(items.push({ place, text: () => line, parsed, advice }));
   }
   checkCount(items.length);
   return items;
 }
 
+/** Returns the lines that are not blank, without their line breaks. Their bytes stay as they are, unless they are UTF-16. */
+function splitLines(body: Uint8Array): Uint8Array[] {
+  checkUncompressed(body);
+  const hasUtf16Mark = /^(fffe|feff)/.test(view(body).toString('hex', 0, 2));
+  const bytes = hasUtf16Mark ? utf8Encode(new TextDecoder(charsetOf(body)).decode(body)) : body;
+  // Latin-1 has one character for each byte, so the positions in this text are those in `bytes`.
+  const text = view(bytes)
+    .toString('latin1')
+    .replace(/^\xef\xbb\xbf/, '\n\n\n');
+  const values: Uint8Array[] = [];
+  for (const { 0: line, index } of text.matchAll(/^[ \t]*[^ \t\r\n].*/gm))
+    checkCount(values.push(bytes.subarray(index, index + line.length)));
+  checkCount(values.length);
+  return values;
+}
+
+/** Makes a record of each item of a JSON array, with the item as its value. */
+function splitItems(text: string, key: string | undefined): Item[] {
+  const advice = '?split=items needs a JSON array; for a value per line, use ?split=lines';
+  const values = parseBody(text, advice);
+  if (!Array.isArray(values)) throw invalid(`the body is not an array: ${advice}`);
+  checkCount(values.length);
+  const textOf = lazyMembers(() => text);
+  return values.map((value: unknown, at) => ({
+    place: () => `item ${at}`,
+    text: () => `{"value":${textOf(at)}}`,
+    parsed: () => ({ key, value }),
+  }));
+}
+
 function converted(
-  { place, text, parsed }: Item,
+  { place, text, parsed, advice = '' }: Item,
   headersLeft: number,
   encode: boolean,
 ): [record: JsonRecord, wantedTopic: unknown, forms: SentRecord['forms']] {
@@ -153,7 +196,7 @@ function converted(
     ];
   } catch (error) {
     if (!(error instanceof TypeError || error instanceof SyntaxError)) throw error;
-    throw invalid(`nothing was written: ${place()}: ${error.message}`);
+    throw invalid(`nothing was written: ${place()}: ${error.message}${advice}`);
   }
 }
 

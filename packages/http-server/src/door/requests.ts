@@ -95,7 +95,7 @@ export class Requests {
         if (route.content) quotas.charge(caller, 'producer_byte_rate', body.length);
         const call = { body, ...admitted };
         // The cast is safe: `Handlers` ties each handler's type to the schema of its route.
-        const input = readInput(request, body) as never;
+        const input = readInput(request, body, warnings) as never;
         const handle = async (): Promise<unknown> => handler(input, call);
         const result = await (route.method === 'GET'
           ? withRetries(this.#deps, handle, signal)

@@ -19,6 +19,7 @@ const DAY_MS = 24 * 3600 * 1000;
 /** Matches what JavaScript makes of a value that was not serialized, such as "[object Object]". */
 const UNSERIALIZED = /^(\[object \w+\](,|$)|undefined$)/;
 const RECORD_LIST = /^\s*\{\s*("\w+"\s*:\s*"[^"]*"\s*,\s*)*"records"\s*:\s*\[/;
+const JSON_LIST = /^\s*\[\s*\{/;
 const AS_RECORDS = 'send {"records":[…]} with "Content-Type: application/json"';
 
 /**
@@ -45,16 +46,26 @@ function doubtAboutBody(body: Uint8Array, mediaType: string): string | undefined
   if (RECORD_LIST.test(text) || mediaType.startsWith('application/vnd.kafka.'))
     return `looks like a list of records: ${AS_RECORDS}`;
   if (/^\s*\{.*\}[ \t]*[\r\n]\s*\{/.test(text) || /ndjson|json-?(l$|lines|seq)/.test(mediaType))
-    return 'looks like JSON lines: send one {"value":…} per line with "Content-Type: application/x-ndjson"';
+    return 'looks like JSON lines: add ?split=lines, or send one {"value":…} per line with "Content-Type: application/x-ndjson"';
   if (/^[\s[]*\{\s*("key"\s*:[^,]*,\s*"value"\s*:|"value"\s*:\s*["{])/.test(text))
     return `has the fields of a record: ${AS_RECORDS}`;
+  if (JSON_LIST.test(text)) return 'looks like a list: for one record per item, add ?split=items';
   if (/csv|tab-separated/.test(mediaType) && /[\r\n]./.test(text))
-    return `has several rows: for one record each, ${AS_RECORDS}`;
+    return `has several rows: for one record each, add ?split=lines, or ${AS_RECORDS}`;
   if (/^@\S*[./]\w+$/.test(text))
     return 'looks like the name of a file: curl sends its content with --data-binary @FILE';
   if (/^text\/|json$/.test(mediaType) && !isUtf8(body))
     return 'is not UTF-8, so it is read back as base64: convert it';
   return doubtAboutText(text, body.length);
+}
+
+/** Warns if a body that was split into lines is a JSON array, or an object that spans several lines. */
+export function lineWarnings(body: Uint8Array): string[] {
+  const text = beginningOf(body);
+  if (!JSON_LIST.test(text) && !/^\s*[[{][ \t]*[\r\n]/.test(text)) return [];
+  return [
+    'each line was stored as a value, but the body looks like one JSON document: use ?split=items for an array, or ?raw=true',
+  ];
 }
 
 /**

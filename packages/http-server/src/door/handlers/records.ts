@@ -1,3 +1,4 @@
+import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { ApiRecord, CheckedInput, Output } from '@relevo/http-api/api';
 import { CURSOR_PARTITIONS_MAX, RECORDS_MAX } from '@relevo/http-api/limits';
@@ -48,8 +49,9 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
   readNewestRecords: (input, call) => readNewest(deps, input, call),
   searchRecords: (input, call) => searchRecords(deps, input, call),
   emptyTopic: async ({ topic, partitions }, { caller, body }) => {
-    // Refuse a body: it may list partitions, and ignoring it would delete records from others too.
-    if (body.length > 0) throw invalid('this route takes no body: choose with ?partitions=0,1,2');
+    // Other deletions take `[]` for an empty body, but here it may mean "no partition".
+    if (utf8Decode(body).includes('['))
+      throw invalid('this route takes no body: choose with ?partitions=0,1,2');
     const ranges = await deps.purges.empty(caller, topic, partitions);
     return { deleted: ranges.map((range) => ({ ...range, to: range.end })) };
   },

@@ -11,10 +11,13 @@ import type { Receipt, SendRequest, Trace } from '@relevo/services/relay/records
 import { tracedRecords } from '@relevo/services/relay/traced-records';
 import { warningsField } from '../call.ts';
 import type { Call, HttpDoorDeps } from '../call.ts';
+import { addedBytes, keptHeaders } from '../kept-headers.ts';
+import type { KeptHeaders } from '../kept-headers.ts';
 import { invalid } from '../problems.ts';
 import { formatOf, mediaTypeOf, recordsIn } from '../record-bodies.ts';
+import type { BodyFormat, SentRecord } from '../record-bodies.ts';
 import { traceIn } from '../trace-headers.ts';
-import { bodyWarnings, contentWarnings, fieldWarnings } from '../write-warnings.ts';
+import { bodyWarnings, contentWarnings, fieldWarnings, lineWarnings } from '../write-warnings.ts';
 
 export async function writeRecords(
   deps: HttpDoorDeps,
@@ -31,9 +34,11 @@ export async function writeRecords(
       'UNSUPPORTED_VERSION',
       `schemas need metadata.version ${SCHEMAS_LEVEL}: finish the upgrade`,
     );
-  const mediaType = mediaTypeOf(headers['content-type']);
-  const format = input.raw ? 'raw' : formatOf(mediaType, body);
-  const records = await recordsIn(body, format, input, timers);
+  const warnings: string[] = [];
+  const kept = keptHeaders(headers, input.keepHeaders, warnings);
+  const { format, records } = await readBody(input, { headers, body }, timers, warnings);
+  if (kept.length > 0)
+    deps.quotas.charge(caller, 'producer_byte_rate', addedBytes(kept, records.length));
   const key = headers['idempotency-key']?.toString();
   if (key !== undefined && (key === '' || key.length > IDEMPOTENCY_KEY_LENGTH_MAX))
     throw invalid(
@@ -42,8 +47,6 @@ export async function writeRecords(
   if (jobId === undefined && replaceIn !== '') throw invalid('?replaceIn needs a ?jobId');
   if (jobId !== undefined && (records.length > 1 || key !== undefined))
     throw invalid('nothing was written: with ?jobId, send one record, and no Idempotency-Key');
-  const warnings =
-    format === 'raw' ? bodyWarnings(body, mediaType, input.raw) : contentWarnings(records);
   const trace = traceIn(headers, (warning) => warnings.push(warning));
   const request = { topic, records, receiptTokens: input.tokens };
   const encode = async (planned?: SchemaIds): Promise<Encoded> => {
@@ -55,8 +58,11 @@ export async function writeRecords(
     };
   };
   const options = [format, input.key, input.partition, ...(input.encode ? choices : [])];
-  const encoded = async (): Promise<SendRequest> =>
-    input.encode ? { ...request, ...(await encode()) } : request;
+  if (input.keepHeaders !== undefined) options.push(input.keepHeaders);
+  const encoded = async (): Promise<SendRequest> => ({
+    ...request,
+    records: withHeaders(input.encode ? (await encode()).records : records, kept),
+  });
   let receipts: readonly JobReceipt[];
   if (jobId !== undefined)
     receipts = await writeJob(deps, caller, { ...(await encoded()), jobId, replaceIn, trace });
@@ -66,6 +72,8 @@ export async function writeRecords(
       key,
       source: [utf8Encode(JSON.stringify(options)), body],
       encode: input.encode ? encode : undefined,
+      // A repeat uses the first attempt's headers, because a webhook signs each delivery anew.
+      details: kept.length > 0 ? { headers: kept } : undefined,
       trace,
       ...request,
     });
@@ -76,6 +84,34 @@ export async function writeRecords(
     receipts: receipts.map((receipt) => ({ timestamp: receipt.timestampMs, ...receipt })),
     ...warningsField(warnings),
   };
+}
+
+/** Parses the body, and adds its warnings. An error repeats the warnings so far, so that one correction is enough. */
+async function readBody(
+  input: CheckedInput<'writeRecords'>,
+  { headers, body }: Pick<Call, 'headers' | 'body'>,
+  timers: HttpDoorDeps['timers'],
+  warnings: string[],
+): Promise<{ format: BodyFormat; records: SentRecord[] }> {
+  const mediaType = mediaTypeOf(headers['content-type']);
+  try {
+    const format = formatOf(input, mediaType, body);
+    const records = await recordsIn(body, format, input, timers);
+    if (format === 'split-lines') warnings.push(...lineWarnings(body));
+    warnings.push(
+      ...(format === 'raw' ? bodyWarnings(body, mediaType, input.raw) : contentWarnings(records)),
+    );
+    return { format, records };
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    throw new ApiError(error.code, [error.message, ...warnings].join('; '));
+  }
+}
+
+function withHeaders(records: SendRequest['records'], kept: KeptHeaders): SendRequest['records'] {
+  if (kept.length === 0) return records;
+  const added = kept.map(([key, value]) => ({ key, value: utf8Encode(value) }));
+  return records.map((record) => ({ ...record, headers: [...(record.headers ?? []), ...added] }));
 }
 
 type JobReceipt = Receipt & Partial<Omit<Sent, 'receipt'>>;

@@ -12,7 +12,7 @@ import type { NewSchema } from '@relevo/services/schemas/candidate';
 import type { SettingsChange } from '@relevo/services/schemas/schema-changes';
 import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
-import { jsonObject, jsonText } from '../bodies.ts';
+import { checkDeletionBody, jsonObject, jsonText } from '../bodies.ts';
 import { HttpError } from '../problems.ts';
 
 /** A boolean query parameter in any letter case, because Python clients write `False`. */
@@ -134,6 +134,7 @@ export interface Input extends Readonly<Record<Flag, boolean>> {
 }
 
 export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
+  checkDeletionBody(request.method, body);
   // Convert parameter names to camel case: Python writes `deleted_only` and `reference_format`.
   const parameters = Object.entries(request.query ?? {}).map(
     ([name, text]) =>
