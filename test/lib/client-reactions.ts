@@ -6,10 +6,13 @@
  *     franz-go 1.22     kerr.go, sink.go, source.go, client.go, consumer_group.go, txn.go
  *     sarama 1.62       async_producer.go, consumer.go, consumer_group.go, offset_manager.go, transaction_manager.go
  *     KafkaJS 2.2.4     protocol/error.js, sendMessages.js, eosManager, runner.js, consumerGroup.js, cluster
+ *     ruby-kafka 1.5    produce_operation.rb, fetcher.rb, consumer.rb, consumer_group.rb, transaction_manager.rb
+ *
+ * Fluentd uses ruby-kafka. After an `end`, it waits for 30 s and starts at its last commit.
  */
 import type { ErrorCode } from '@relevo/base/errors';
 
-const CLIENTS = ['Java', 'librdkafka', 'franz-go', 'sarama', 'KafkaJS'] as const;
+const CLIENTS = ['Java', 'librdkafka', 'franz-go', 'sarama', 'KafkaJS', 'ruby-kafka'] as const;
 type Client = (typeof CLIENTS)[number];
 
 /**
@@ -42,37 +45,44 @@ const NOT_LOADED = [...NO_COORDINATOR, 'COORDINATOR_LOAD_IN_PROGRESS'] as const;
 /** The first row that fits counts. A code without a row counts as the end. */
 // prettier-ignore
 const REACTIONS: readonly Row[] = [
-  [PRODUCE, ['DUPLICATE_SEQUENCE_NUMBER'], 'success', { KafkaJS: 'end' }],
+  [PRODUCE, ['DUPLICATE_SEQUENCE_NUMBER'], 'success', { KafkaJS: 'end', 'ruby-kafka': 'end' }],
+  [PRODUCE, ['STORAGE_ERROR'], 'retry', { 'ruby-kafka': 'end' }],
   [PRODUCE, [...NO_LEADER, 'LEADER_NOT_AVAILABLE', 'REQUEST_TIMED_OUT'], 'retry'],
   [PRODUCE, ['NOT_ENOUGH_REPLICAS', 'NOT_ENOUGH_REPLICAS_AFTER_APPEND'], 'retry'],
   [PRODUCE, ['CORRUPT_MESSAGE'], 'retry', { 'franz-go': 'end' }],
-  [PRODUCE, NOT_LOADED, 'retry', { sarama: 'end' }],
-  [PRODUCE, [...OTHER_EPOCH, 'OFFSET_NOT_AVAILABLE', 'CONCURRENT_TRANSACTIONS'], 'retry', { librdkafka: 'end', sarama: 'end' }],
+  [PRODUCE, NOT_LOADED, 'retry', { sarama: 'end', 'ruby-kafka': 'end' }],
+  [PRODUCE, [...OTHER_EPOCH, 'OFFSET_NOT_AVAILABLE', 'CONCURRENT_TRANSACTIONS'], 'retry', { librdkafka: 'end', sarama: 'end', 'ruby-kafka': 'end' }],
   // librdkafka ends after a sequence error of its oldest batch.
-  [PRODUCE, ['OUT_OF_ORDER_SEQUENCE_NUMBER', 'UNKNOWN_PRODUCER_ID'], 'new epoch', { sarama: 'end', KafkaJS: 'end' }],
+  [PRODUCE, ['OUT_OF_ORDER_SEQUENCE_NUMBER', 'UNKNOWN_PRODUCER_ID'], 'new epoch', { sarama: 'end', KafkaJS: 'end', 'ruby-kafka': 'end' }],
   [PRODUCE, ['INVALID_PRODUCER_EPOCH'], 'end', { 'franz-go': 'new epoch' }],
 
-  [FETCH, [...NO_LEADER, ...OTHER_EPOCH, 'OFFSET_NOT_AVAILABLE', 'FETCH_SESSION_ID_NOT_FOUND'], 'retry'],
-  [FETCH, ['UNKNOWN_TOPIC_ID'], 'retry', { KafkaJS: 'end' }],
+  [FETCH, ['NOT_LEADER_OR_FOLLOWER', 'UNKNOWN_TOPIC_OR_PARTITION'], 'retry'],
+  [FETCH, ['STORAGE_ERROR', ...OTHER_EPOCH, 'OFFSET_NOT_AVAILABLE', 'FETCH_SESSION_ID_NOT_FOUND'], 'retry', { 'ruby-kafka': 'end' }],
+  [FETCH, ['UNKNOWN_TOPIC_ID'], 'retry', { KafkaJS: 'end', 'ruby-kafka': 'end' }],
   [FETCH, ['LEADER_NOT_AVAILABLE'], 'retry', { Java: 'end' }],
-  [FETCH, ['REQUEST_TIMED_OUT', 'NOT_ENOUGH_REPLICAS'], 'retry', { Java: 'end', librdkafka: 'end' }],
+  [FETCH, ['REQUEST_TIMED_OUT', 'NOT_ENOUGH_REPLICAS'], 'retry', { Java: 'end', librdkafka: 'end', 'ruby-kafka': 'end' }],
   [FETCH, ['UNKNOWN_SERVER_ERROR'], 'end', { Java: 'retry', sarama: 'retry' }],
   [FETCH, ['OFFSET_OUT_OF_RANGE'], 'reset', { sarama: 'end' }],
 
   [/^FindCoordinator$/, ['COORDINATOR_NOT_AVAILABLE'], 'retry'],
-  [/^SyncGroup$/, ['COORDINATOR_LOAD_IN_PROGRESS'], 'retry', { Java: 'end' }],
+  [/^SyncGroup$/, ['COORDINATOR_LOAD_IN_PROGRESS'], 'retry', { Java: 'end', 'ruby-kafka': 'end' }],
+  [/^SyncGroup$/, ['UNKNOWN_MEMBER_ID', 'ILLEGAL_GENERATION'], 'rejoin', { 'ruby-kafka': 'end' }],
+  [/^Heartbeat$/, ['COORDINATOR_LOAD_IN_PROGRESS'], 'retry', { 'ruby-kafka': 'end' }],
+  [/^Heartbeat$/, ['NOT_COORDINATOR'], 'retry', { KafkaJS: 'rejoin' }],
+  [/^(JoinGroup|SyncGroup|Heartbeat)$/, ['COORDINATOR_NOT_AVAILABLE'], 'retry', { 'ruby-kafka': 'end' }],
   [MEMBERS, [...NOT_LOADED, 'MEMBER_ID_REQUIRED'], 'retry'],
   [MEMBERS, ['UNKNOWN_MEMBER_ID', 'ILLEGAL_GENERATION', 'FENCED_MEMBER_EPOCH', 'REBALANCE_IN_PROGRESS'], 'rejoin'],
-  [/^Offset(Commit|Fetch)$/, NOT_LOADED, 'retry'],
-  [/^OffsetCommit$/, ['UNKNOWN_TOPIC_OR_PARTITION', 'REQUEST_TIMED_OUT'], 'retry', { 'franz-go': 'end' }],
+  [/^OffsetFetch$/, NOT_LOADED, 'retry', { 'ruby-kafka': 'end' }],
+  [/^OffsetCommit$/, NOT_LOADED, 'retry', { 'ruby-kafka': 'rejoin' }],
+  [/^OffsetCommit$/, ['UNKNOWN_TOPIC_OR_PARTITION', 'REQUEST_TIMED_OUT'], 'retry', { 'franz-go': 'end', 'ruby-kafka': 'rejoin' }],
   [/^OffsetCommit$/, ['UNKNOWN_MEMBER_ID', 'ILLEGAL_GENERATION'], 'rejoin', { sarama: 'end' }],
 
-  [/^InitProducerId$/, [...NOT_LOADED, 'CONCURRENT_TRANSACTIONS'], 'retry'],
-  [TRANSACTIONS, [...NOT_LOADED, 'CONCURRENT_TRANSACTIONS'], 'retry', { KafkaJS: 'end' }],
+  [/^InitProducerId$/, [...NOT_LOADED, 'CONCURRENT_TRANSACTIONS'], 'retry', { 'ruby-kafka': 'end' }],
+  [TRANSACTIONS, [...NOT_LOADED, 'CONCURRENT_TRANSACTIONS'], 'retry', { KafkaJS: 'end', 'ruby-kafka': 'end' }],
   // KafkaJS means to retry these, but looks for them under names that it does not give them.
-  [/^TxnOffsetCommit$/, NOT_LOADED, 'retry', { KafkaJS: 'end' }],
-  [/^TxnOffsetCommit$/, ['UNKNOWN_TOPIC_OR_PARTITION'], 'retry', { 'franz-go': 'end' }],
-  [/^TxnOffsetCommit$/, ['REQUEST_TIMED_OUT'], 'retry', { 'franz-go': 'end', KafkaJS: 'end' }],
+  [/^TxnOffsetCommit$/, NOT_LOADED, 'retry', { KafkaJS: 'end', 'ruby-kafka': 'end' }],
+  [/^TxnOffsetCommit$/, ['UNKNOWN_TOPIC_OR_PARTITION'], 'retry', { 'franz-go': 'end', 'ruby-kafka': 'end' }],
+  [/^TxnOffsetCommit$/, ['REQUEST_TIMED_OUT'], 'retry', { 'franz-go': 'end', KafkaJS: 'end', 'ruby-kafka': 'end' }],
 
   // These rows are from Java and franz-go alone.
   [/^ShareFetch$/, [...NO_LEADER, ...OTHER_EPOCH, 'UNKNOWN_TOPIC_ID', 'SHARE_SESSION_NOT_FOUND'], 'retry'],

@@ -88,7 +88,9 @@ test('clients retry what a frozen topic refuses, and succeed after the thaw', as
     const [frozen, thawed] = answer.split(' → ').map(codesIn);
     // These two retry no code in common here, but KafkaJS sends old versions, and franz-go new ones.
     const notSending = version === 'v0' || version === 'v1' ? 'franz-go' : 'KafkaJS';
-    const expected = api === 'TxnOffsetCommit' ? [notSending] : [];
+    // ruby-kafka retries no commit: it joins again, or fails its transaction.
+    const ruby = api.endsWith('OffsetCommit') ? ['ruby-kafka'] : [];
+    const expected = [...(api === 'TxnOffsetCommit' ? [notSending] : []), ...ruby];
     expect.soft(notRetrying(api, frozen?.[0]), `${name}: ${answer}`).toEqual(expected);
     expect.soft(thawed, `${name}: ${answer}`).toEqual([]);
   }
