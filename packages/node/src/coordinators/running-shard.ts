@@ -241,7 +241,7 @@ export class RunningShard<Request, Response, Notice> {
       return;
     }
     if (this.#state === 'closed') {
-      answer({ refusal: loadingRefusal(this.#partition) });
+      answer({ refusal: loadingRefusal(this.#partition, this.#deps) });
       return;
     }
     const hasLease = this.#deps.partitions.hasLease();
@@ -346,6 +346,7 @@ export class RunningShard<Request, Response, Notice> {
     if (this.isServing && this.#knowsLatest) return;
     const { code, message } = (this.isServing ? unconfirmedRefusal : loadingRefusal)(
       this.#partition,
+      this.#deps,
     );
     throw new ApiError(code, message);
   }
@@ -446,7 +447,7 @@ export class RunningShard<Request, Response, Notice> {
       this.#early.delete(id);
       this.#postpone(request, id);
       const refusal = this.#state === 'loading' ? loadingRefusal : unconfirmedRefusal;
-      answer({ refusal: refusal(this.#partition) });
+      answer({ refusal: refusal(this.#partition, this.#deps) });
     }
   }
 
@@ -641,7 +642,17 @@ export class RunningShard<Request, Response, Notice> {
   }
 }
 
-export function loadingRefusal({ name }: HeldPartition): CallRefusal {
+/**
+ * The refusal of a coordinator that has not loaded its state. Without a lease it may have been
+ * replaced, so it must not ask callers to wait for it: Kafka's Heartbeat even succeeds during a load.
+ */
+export function loadingRefusal(
+  held: HeldPartition,
+  { partitions }: Pick<ShardLogDeps, 'partitions'>,
+): CallRefusal {
+  const { name, topicId, number: partition } = held;
+  if (!partitions.hasLease() && !partitions.hasExtendedLease({ topicId, partition }))
+    return unconfirmedRefusal(held);
   const message = `the coordinator (${name}) is loading its state: try again shortly`;
   return { code: 'COORDINATOR_LOAD_IN_PROGRESS', message };
 }

@@ -187,7 +187,7 @@ export class ShardHost<Request, Response, Notice> {
       const message = `another broker coordinates ${name}: find it, and send the request there`;
       return { code: 'NOT_COORDINATOR', message };
     }
-    if (slot.running === undefined) return loadingRefusal(slot.partition);
+    if (slot.running === undefined) return loadingRefusal(slot.partition, this.#deps);
     if (this.#calls < CALLS_MAX && this.#callBytes + bytes <= CALL_BYTES_MAX) return slot.running;
     const message = `${this.#calls} calls wait for the coordinators of this broker: try again shortly`;
     return { code: 'THROTTLED', message };

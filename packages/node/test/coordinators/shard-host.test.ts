@@ -95,6 +95,22 @@ test('a coordinator that has no contact with the controllers for a moment goes o
     expect(await asked).toBe('set');
   }));
 
+// Kafka's Heartbeat succeeds while its group loads, which would keep a member at a replaced coordinator.
+test('a coordinator that loses its lease while it loads no longer says that it loads', () =>
+  running(async (world) => {
+    const ask = () => world.ask(2, { kind: 'get', key: 'a' });
+    world.process(3).pause();
+    world.proposals = 'lost';
+    world.start(1, { kind: 'set', values: { a: '1' } }, () => undefined);
+    await world.world.sleep(100);
+    await world.kill(1);
+    world.fence(1);
+    await world.world.sleep(100);
+    expect(await ask()).toBe('COORDINATOR_LOAD_IN_PROGRESS');
+    world.broker(2).leaseValid = false;
+    expect(await ask()).toBe('COORDINATOR_NOT_AVAILABLE');
+  }));
+
 test('a leave that is refused for want of a lease takes effect when the lease is back', () =>
   running(async (world) => {
     world.broker(1).leaseValid = false;
