@@ -79,6 +79,7 @@ import { deleteShareGroupOffsets } from './apis/92-delete-share-group-offsets.ts
 import { Endpoints } from './endpoints.ts';
 import { groupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
+import { withMemberCodes } from './member-codes.ts';
 import { Forwarding } from './proxy/forwarding.ts';
 import type { ForwardingDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
@@ -110,11 +111,13 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
   const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
-    apis: closingAtWrongBroker(retryingSequenceGaps(apis, deps.clock, workarounds), {
-      clock: deps.clock,
-      brokerId: config['node.id'],
-    }),
-    proxied: retryingSequenceGaps(proxied, deps.clock, workarounds),
+    apis: withMemberCodes(
+      closingAtWrongBroker(retryingSequenceGaps(apis, deps.clock, workarounds), {
+        clock: deps.clock,
+        brokerId: config['node.id'],
+      }),
+    ),
+    proxied: withMemberCodes(retryingSequenceGaps(proxied, deps.clock, workarounds)),
     workarounds,
     onDisconnected: (client) => deps.shareSessions.disconnected(client),
   });

@@ -12,10 +12,12 @@ import { errorNumber } from './error-numbers.ts';
 type RequestKind =
   | 'produce'
   | 'fetch'
+  | 'oldFetch'
   | 'shareFetch'
   | 'acknowledgement'
   | 'findCoordinator'
   | 'group'
+  | 'classicMember'
   | 'transaction'
   | 'transactionOffsets';
 
@@ -33,6 +35,8 @@ const EXPECTED: Readonly<Record<RequestKind, readonly [ErrorCode, ...ErrorCode[]
     ...OF_LEADER,
   ],
   fetch: [...OF_LEADER, 'FENCED_LEADER_EPOCH', 'UNKNOWN_LEADER_EPOCH', 'OFFSET_NOT_AVAILABLE'],
+  // Before version 6, Fetch has no code for a storage error, or any that Kafka has added since.
+  oldFetch: ['NOT_LEADER_OR_FOLLOWER', ...OF_TOPIC],
   shareFetch: OF_LEADER,
   acknowledgement: ['REQUEST_TIMED_OUT', 'FENCED_LEADER_EPOCH', ...OF_LEADER],
   findCoordinator: ['COORDINATOR_NOT_AVAILABLE'],
@@ -43,6 +47,8 @@ const EXPECTED: Readonly<Record<RequestKind, readonly [ErrorCode, ...ErrorCode[]
     'STALE_MEMBER_EPOCH',
     'UNSTABLE_OFFSET_COMMIT',
   ],
+  // JoinGroup, SyncGroup and Heartbeat. ruby-kafka ends its consumer after COORDINATOR_NOT_AVAILABLE.
+  classicMember: ['NOT_COORDINATOR', 'COORDINATOR_LOAD_IN_PROGRESS'],
   transaction: ['COORDINATOR_LOAD_IN_PROGRESS', 'CONCURRENT_TRANSACTIONS', ...OF_COORDINATOR],
   transactionOffsets: [...OF_COORDINATOR, ...OF_TOPIC],
 };

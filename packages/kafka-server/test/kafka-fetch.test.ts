@@ -228,6 +228,16 @@ describe('a fetch', () => {
     }));
 
   test.each([
+    [4, 'NOT_LEADER_OR_FOLLOWER'],
+    [6, 'OFFSET_NOT_AVAILABLE'],
+  ])('version %i gets %s from a leader that is unsure of its log end', (version, code) =>
+    withTopics(async (kafka, _, world) => {
+      world.broker(1).waitsUntilCertain = Infinity;
+      expect(codeOf(await kafka.fetchOne(1, 'orders', { fetchOffset: 5 }, {}, version))).toBe(code);
+    }),
+  );
+
+  test.each([
     [12, -1],
     [15, -1],
     [16, 2],

@@ -16,7 +16,9 @@ test.each([
   ['Fetch', 'fetch', []],
   ['ShareFetch', 'shareFetch', []],
   ['FindCoordinator', 'findCoordinator', []],
-  ['JoinGroup', 'group', []],
+  ['Fetch', 'oldFetch', []],
+  ['JoinGroup', 'classicMember', []],
+  ['ConsumerGroupHeartbeat', 'group', []],
   ['OffsetCommit', 'group', []],
   ['InitProducerId', 'transaction', []],
   // KafkaJS does not outlast a change of Kafka's coordinators here either.
@@ -31,6 +33,21 @@ test.each([
       code,
     ).toEqual(exceptions);
   }
+});
+
+// It retries no request about offsets or transactions, with any broker.
+test.each([
+  ['Produce', 'produce', ['STORAGE_ERROR']],
+  ['Fetch', 'oldFetch', []],
+  ['FindCoordinator', 'findCoordinator', []],
+  ['JoinGroup', 'classicMember', []],
+  // The handlers of these two replace this code, as Kafka's do.
+  ['SyncGroup', 'classicMember', ['COORDINATOR_LOAD_IN_PROGRESS']],
+  ['Heartbeat', 'classicMember', ['COORDINATOR_LOAD_IN_PROGRESS']],
+] as const)('ruby-kafka retries %s in each passing state', (api, kind, exceptions) => {
+  const codes = new Set(PASSING.map((code) => retriedCode(kind, code)));
+  const ending = [...codes].filter((code) => notRetrying(api, code).includes('ruby-kafka'));
+  expect(ending).toEqual(exceptions);
 });
 
 test('a limit stays final, although it has the code of a freeze', () => {

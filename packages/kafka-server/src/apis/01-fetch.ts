@@ -12,7 +12,6 @@ import {
   partitionData,
 } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { FetchResponse, PartitionData } from '@relevo/kafka-protocol/gen/fetch-response';
-import type { Caller } from '@relevo/services/core/caller';
 import type { FetchOutcome, FetchedPart } from '@relevo/services/core/fetches';
 import type { ApiDeps } from '../api-deps.ts';
 import { apiWithCallback } from '../api.ts';
@@ -88,10 +87,11 @@ function sentIn(version: number, response: FetchResponse): FetchResponse {
 function responseOf(
   deps: ApiDeps,
   { isolationLevel, rackId }: FetchRequest,
-  { caller, client }: KafkaCall,
+  call: KafkaCall,
   { isIncremental, sessionId }: FetchAsked,
   parts: readonly FetchedPart[],
 ): FetchResponse {
+  const { client } = call;
   const byTopic = new Map<
     string,
     { readonly topic: string; readonly partitions: PartitionData[] }
@@ -101,7 +101,7 @@ function responseOf(
   for (const part of parts) {
     const { target } = part;
     if (!(target instanceof ReadPartition)) continue;
-    let data = dataOf(deps, caller, target, part.outcome, listsAborted);
+    let data = dataOf(deps, call, target, part.outcome, listsAborted);
     if (staysAtOldLeader(deps, client, rackId, target, data)) {
       deps.workarounds.count('stale_leader');
       data = { ...data, errorCode: 0, preferredReadReplica: data.currentLeader.leaderId };
@@ -158,7 +158,7 @@ function tell(target: ReadPartition, data: PartitionData): boolean {
 
 function dataOf(
   { endpoints }: ApiDeps,
-  caller: Caller,
+  { caller, version }: KafkaCall,
   target: ReadPartition,
   outcome: FetchOutcome,
   listsAborted: boolean,
@@ -183,7 +183,9 @@ function dataOf(
     const code = isById ? outcome.code : codeForName(outcome.code);
     return partitionData({
       ...known,
-      errorCode: errorNumber(retriedCode('fetch', code)),
+      errorCode: errorNumber(
+        retriedCode(version < STORAGE_ERROR_FROM ? 'oldFetch' : 'fetch', code),
+      ),
       ...(MOVED.has(code) && { currentLeader: endpoints.leader(caller, target) }),
       records: NO_RECORDS,
     });
@@ -195,6 +197,9 @@ function dataOf(
   const { epoch, endOffset } = outcome.from;
   return partitionData({ ...known, divergingEpoch: { epoch, endOffset }, records: NO_RECORDS });
 }
+
+/** The first version whose clients know STORAGE_ERROR. */
+const STORAGE_ERROR_FROM = 6;
 
 /** The errors for which a Fetch response also names the partition's current leader (KIP-951). */
 const MOVED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([

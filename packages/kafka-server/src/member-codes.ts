@@ -1,0 +1,33 @@
+/**
+ * Gives the members of classic groups only temporary errors that all clients retry. So a coordinator
+ * that cannot serve for a moment, as when its lease has run out, answers NOT_COORDINATOR.
+ */
+import { errorCodeOf } from '@relevo/base/errors';
+import { HeartbeatApi, JoinGroupApi, SyncGroupApi } from '@relevo/kafka-protocol/gen/apis';
+import type { KafkaApi } from './api.ts';
+import { errorNumber } from './error-numbers.ts';
+import { retriedCode } from './retried-codes.ts';
+
+const OF_MEMBERS: ReadonlySet<number> = new Set([
+  JoinGroupApi.key,
+  SyncGroupApi.key,
+  HeartbeatApi.key,
+]);
+
+/** Apply this after `closingAtWrongBroker`, which would take such an answer for a sign of a wrong address. */
+export const withMemberCodes = (
+  apis: ReadonlyMap<number, KafkaApi>,
+): ReadonlyMap<number, KafkaApi> =>
+  new Map([...apis].map(([key, api]) => [key, OF_MEMBERS.has(key) ? retried(api) : api]));
+
+const retried = (api: KafkaApi): KafkaApi => ({
+  ...api,
+  serve: (request, call, respond) =>
+    api.serve(request, call, (response, onSent) => {
+      // The cast is safe: each response of these APIs has one error code.
+      const answer = response as { readonly errorCode: number } | undefined;
+      if (answer === undefined || answer.errorCode === 0) return respond(answer, onSent);
+      const code = retriedCode('classicMember', errorCodeOf(answer.errorCode));
+      respond({ ...answer, errorCode: errorNumber(code) }, onSent);
+    }),
+});
