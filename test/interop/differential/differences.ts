@@ -169,7 +169,6 @@ export const DIFFERENCES: readonly Difference[] = [
   ]),
   ...rows(
     'Descriptions',
-    [/^DescribeLogDirs /, equalWithout(/totalBytes=\S+/)],
     [/^DescribeQuorum /, equalWithout(/replicaDirectoryId=\S+/)],
     [/^CreateTopics .*validateOnly/, equalWithout(/topicId=\S+/)],
     [/^ShareGroupDescribe /, equalWithout(/assignorName=\w+/)],

@@ -21,6 +21,7 @@ export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
       const found = deps.logs.describe(caller, topics?.map(({ topic }) => topic) ?? []);
       const directory = {
         logDir: found.directory,
+        totalBytes: found.capacityBytes,
         usableBytes: found.freeBytes,
         topics: topicsOf(found, topics),
       };

@@ -15,6 +15,8 @@ import { checkCount, distinct } from './request-limits.ts';
 export interface LogDir {
   readonly nodeId: number;
   readonly directory: string;
+  /** The size of the disk: its used bytes and `freeBytes`. */
+  readonly capacityBytes: number;
   readonly freeBytes: number;
   readonly topics: readonly TopicLogs[];
 }
@@ -50,6 +52,7 @@ export class LogDirs {
     return {
       nodeId: this.#nodeId,
       directory: directory.root,
+      capacityBytes: disk.capacityBytes(directory.root),
       freeBytes: disk.freeBytes(directory.root),
       topics: partitions?.logSizes(new Set(distinct('topics', topics))) ?? [],
     };
