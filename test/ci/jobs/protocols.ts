@@ -39,6 +39,10 @@ export const PROTOCOLS: readonly Job[] = [
     ],
     needs: ['python'],
   }),
+  tests('long-shippers', [90, 0.8], 'long test/interop/{shippers,lapsed-lease}', {
+    about: [...KAFKA, ...HTTP, 'packages/node/src/coordinators/running-shard'],
+    needs: CLIENTS,
+  }),
   tests('long-rights', [200, 1], 'long test/interop/differential/', {
     about: [...KAFKA, ...LOGINS, 'test/interop/differential/'],
   }),
