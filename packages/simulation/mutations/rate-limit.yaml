@@ -28,7 +28,7 @@
         this.request.isStrict || permitted < Infinity;
       wrong: |-
         this.request.isStrict;
-  caughtBy: { scenario: rate-limit, seed: 4 }
+  caughtBy: { scenario: rate-limit, seed: 148 }
   says: S5
 
 - name: rate-issuer-without-lease
