@@ -225,16 +225,17 @@ describe('trace context', () => {
 describe('a request with a record that the topic refuses writes nothing', () => {
   const settings = { 'cleanup.policy': 'compact', 'message.timestamp.before.max.ms': 1e9 };
 
+  const slips = [
+    { name: 'future', slip: { timestamp: Date.now() * 1000 }, detail: /record 1 .*after.max.ms/ },
+    { name: 'past', slip: { timestamp: 1798478743 }, detail: /record 1 .*before.max.ms/ },
+    { name: 'keyless', slip: { key: null }, detail: /record 1 .*no key/ },
+  ];
+
   test.each(
-    [
-      ['future', { timestamp: Date.now() * 1000 }, /record 1 .*after.max.ms/],
-      ['past', { timestamp: 1798478743 }, /record 1 .*before.max.ms/],
-      ['keyless', { key: null }, /record 1 .*no key/],
-    ].flatMap((row) => [
-      [...row, {}],
-      [...row, { 'idempotency-key': 'k' }],
-    ]),
-  )('%s (%#)', async (name, slip, detail, headers) => {
+    [{}, { 'idempotency-key': 'k' }].flatMap((headers) =>
+      slips.map((row) => ({ ...row, headers })),
+    ),
+  )('$name, with $headers', async ({ name, slip, detail, headers }) => {
     const topic = name + Object.keys(headers).length;
     await api.ok('POST /v1/topics', { name: topic, partitions: 2, settings });
     const [first, second] = [0, 1].map((n) => ({ partition: n, key: 'k', value: n }));
@@ -398,7 +399,7 @@ describe('the spellings of common clients', () => {
     );
     for (const query of ['p=0&p=2', 'p[]=0&p[]=2', 'p%5B0%5D=0&p%5B1%5D=2', 'p=[0,+2]']) {
       const records = await readAll(api, 'listed', query.replaceAll('p', 'partitions'));
-      expect(records.map(({ value }) => value).toSorted()).toEqual([0, 2]);
+      expect(records.map(({ value }) => value).toSorted((a, b) => a - b)).toEqual([0, 2]);
     }
     for (const query of ['partitions=', 'partitions=[]'])
       expect((await api.send(`DELETE /v1/topics/listed/records?${query}`)).status).toBe(400);
