@@ -2,6 +2,7 @@
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
+import { API, clientOf } from '../../lib/http.ts';
 import { MqttConnection } from '../../lib/mqtt-connection.ts';
 import { PERSISTENT, connectInbox } from '../../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
@@ -20,12 +21,19 @@ const TOPICS = [
   'work',
   'crash',
   'late',
+  'early',
+  'long',
 ];
 let cluster: TestCluster, relevo: Relevo;
 
 beforeAll(async () => {
   const rules = TOPICS.map((topic) => `${topic}/#=${topic}`).join();
-  const settings = { ...LONG_TIMEOUTS, 'mqtt.topics': rules, 'mqtt.retained.max.bytes': 1_000_000 };
+  const settings = {
+    ...API,
+    ...LONG_TIMEOUTS,
+    'mqtt.topics': rules,
+    'mqtt.retained.max.bytes': 1_000_000,
+  };
   cluster = await TestCluster.start({ ...WITH_MQTT, settings });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
 });
@@ -182,6 +190,53 @@ test('retained messages outlive their records, come before newer ones, and end w
   await device.subscribe('kept/+');
   await device.publish('kept/x', 'last');
   expect(await device.takeThrough('kept/x=last')).toEqual(['kept/x=last']);
+});
+
+const RETAIN = { 'mqtt-retain': 'true' };
+const post = (topic: string, records: object[]) =>
+  clientOf(cluster).ok(`POST /v1/topics/${topic}/records`, { records });
+
+test('a record is retained although no device has used its topic before', async () => {
+  await relevo.admin.createTopic({ topic: 'early', partitions: 2 });
+  await post('early', [{ key: 'deleted', value: 'x', headers: RETAIN }]);
+  await relevo.admin.deleteRecords({ topic: 'early', before: 'latest' });
+  const timestamp = Date.now() - 1_000;
+  await post('early', [
+    { key: 'a', value: 'old', headers: RETAIN },
+    { key: 'a', value: 'new', headers: RETAIN },
+    { key: 'cleared', value: 'x', headers: RETAIN },
+    { key: 'cleared', value: '', headers: RETAIN },
+    { key: 'plain', value: 'x' },
+    // Whichever partition is scanned last, the newer record wins.
+    ...[0, 1].flatMap((partition) => [
+      { key: `in${partition}`, value: 'old', headers: RETAIN, partition: 1 - partition, timestamp },
+      { key: `in${partition}`, value: 'new', headers: RETAIN, partition },
+    ]),
+  ]);
+  const device = await deviceAt(1);
+  await device.subscribe('early/#');
+  await device.publish('early/z', 'last');
+  expect(await device.takeThrough('early/z=last')).toEqual([
+    'early/a=new',
+    'early/in0=new',
+    'early/in1=new',
+    'early/z=last',
+  ]);
+  expect(cluster.brokers.map((broker) => broker.logText()).join()).not.toContain(
+    'deleted before their retained',
+  );
+});
+
+test('the first device of a topic gets the retained messages of the last 100,000 offsets', async () => {
+  await relevo.admin.createTopic({ topic: 'long', partitions: 1 });
+  const retained = ['outside', 'inside'].map((key) => ({ key, value: 'x', headers: RETAIN }));
+  await post('long', retained);
+  for (let left = 99_999; left > 0; left -= 10_000)
+    await post('long', Array(Math.min(left, 10_000)).fill({ value: '' }));
+  const device = await deviceAt(1);
+  await device.subscribe('long/#');
+  await device.publish('long/z', 'last');
+  expect(await device.takeThrough('long/z=last')).toEqual(['long/inside=x', 'long/z=last']);
 });
 
 test('a retained message without room is counted, and leaves no outdated value', async () => {

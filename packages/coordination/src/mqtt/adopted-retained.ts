@@ -3,6 +3,7 @@ import { cutsLogs, ofType, splitKey, targetOf } from '../carried/entries.ts';
 import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
 import type { Steps } from '../shard.ts';
 import { movedOffsets, placeOf } from './adopted-sessions.ts';
+import { scanStart } from './retained-scan.ts';
 import type { Offsets, RetainedMessage } from './session-calls.ts';
 import type { Table } from './table.ts';
 
@@ -61,7 +62,9 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
     const ends = movedOffsets(origins, () => topic);
     yield [
       ...topics.write(topic.topicId, { ends }),
-      ...keysOf(topic).flatMap((key) => positions.write(key, { offset: ends[key] ?? 0 })),
+      ...keysOf(topic).flatMap((key) =>
+        positions.write(key, { offset: scanStart(ends[key] ?? 0) }),
+      ),
     ];
   }
 }

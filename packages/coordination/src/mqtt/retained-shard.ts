@@ -20,6 +20,7 @@ import type {
   Steps,
 } from '../shard.ts';
 import { adoptRetained } from './adopted-retained.ts';
+import { scanStart } from './retained-scan.ts';
 import type { Offsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';
@@ -38,8 +39,8 @@ export type { RetainedMessage };
 
 export interface RetainedCalls {
   /**
-   * Starts scanning a topic for retained messages, from the offsets `ends`. Returns the offsets at
-   * which the scan began, which are those of an earlier call if the topic is already being scanned.
+   * Starts scanning a topic for retained messages, from somewhat before the offsets `ends`. Returns
+   * the partitions' origins: `ends`, or those of an earlier call if the topic is already being scanned.
    */
   follow: [{ readonly topicId: string; readonly ends: Offsets | undefined }, Offsets | null];
   /** Removes a limited number of a deleted topic's retained messages. Repeat the call until none are left. */
@@ -54,6 +55,8 @@ export interface RetainedCalls {
       readonly from: number;
       readonly to: number;
       readonly changes: ReadonlyMap<string, RetainedMessage | undefined>;
+      /** Whether these records were written before MQTT first used their topic. */
+      readonly isBeforeOrigin: boolean;
     },
     readonly string[],
   ];
@@ -75,6 +78,8 @@ export interface RetainedPage {
 export interface Followed {
   readonly topicIds: readonly string[];
   readonly positions: Offsets;
+  /** The end offsets that the partitions had when MQTT first used their topics (default 0). */
+  readonly origins: Offsets;
 }
 
 type RetainedDecision = Decision<ResponseOf<RetainedCalls>, Followed>;
@@ -151,7 +156,13 @@ export class RetainedShard implements Shard<
       records,
       replies: this.#finds.expire(now, 'the retained messages are behind the log'),
       notices: [
-        { topicIds: [...this.#topics.rows.keys()], positions: Object.fromEntries(this.#positions) },
+        {
+          topicIds: [...this.#topics.rows.keys()],
+          positions: Object.fromEntries(this.#positions),
+          origins: Object.fromEntries(
+            [...this.#topics.rows.values()].flatMap(({ ends }) => Object.entries(ends)),
+          ),
+        },
       ],
     };
   }
@@ -186,13 +197,12 @@ export class RetainedShard implements Shard<
     const known = this.#topics.rows.get(topicId);
     if (known !== undefined || ends === undefined)
       return { ...NOTHING, replies: reply(to, known?.ends ?? null) };
-    const positions = Object.entries(ends).flatMap(([partition, offset]) =>
-      this.#stored.write(partition, { offset }),
-    );
+    const starts = Object.entries(ends).map(([key, end]) => [key, scanStart(end)] as const);
+    const positions = starts.flatMap(([key, offset]) => this.#stored.write(key, { offset }));
     return {
       records: [...this.#topics.write(topicId, { ends }), ...positions],
       replies: reply(to, ends),
-      notices: [{ topicIds: [topicId], positions: ends }],
+      notices: [{ topicIds: [topicId], positions: Object.fromEntries(starts), origins: ends }],
     };
   }
 
@@ -209,7 +219,7 @@ export class RetainedShard implements Shard<
   }
 
   #index(
-    { partition, from, to: offset, changes }: RetainedCalls['index'][0],
+    { partition, from, to: offset, changes, isBeforeOrigin }: RetainedCalls['index'][0],
     to: CallId,
   ): RetainedDecision {
     if (from !== (this.#positions.get(partition) ?? 0)) {
@@ -220,9 +230,15 @@ export class RetainedShard implements Shard<
     let addedBytes = 0;
     let room = this.#bytesMax - this.#messages.bytes;
     const records = [...changes].flatMap(([name, message]) => {
+      const present = this.#messages.rows.get(name);
+      // Partitions are scanned side by side, so an old record may be found after a newer one of
+      // another partition or topic.
+      const isElsewhere = present !== undefined && present.partition !== partition;
+      if (isBeforeOrigin && isElsewhere && present.timestampMs >= (message?.timestampMs ?? 0))
+        return [];
       const size = message?.bytes.length ?? 0;
-      const growth = size - (this.#messages.rows.get(name)?.bytes.length ?? 0);
-      const isNew = message !== undefined && !this.#messages.rows.has(name);
+      const growth = size - (present?.bytes.length ?? 0);
+      const isNew = message !== undefined && present === undefined;
       if (isNew) addedBytes += NEW_NAME_BYTES + name.length;
       const isRefused = isNew && this.#budgets.refusal('mqtt_retained', addedBytes) !== undefined;
       const fits = !isRefused && growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;

@@ -90,7 +90,7 @@ export class RetainedMessages {
    * Starts scanning the topics' partitions for retained messages, where no scan is running. It is
    * called every second, which also restarts failed scans.
    */
-  follow({ topicIds, positions }: Followed): void {
+  follow({ topicIds, positions, origins }: Followed): void {
     const { image, logger } = this.#deps;
     const failed = (error: unknown): void =>
       logger.debug('retained messages were not stored', { reason: messageOf(error) });
@@ -102,7 +102,12 @@ export class RetainedMessages {
         if (this.#readers.get(partition.key)?.signal.aborted === false) continue;
         const reader = new AbortController();
         this.#readers.set(partition.key, reader);
-        this.#read(partition, positions[partition.key] ?? 0, reader.signal)
+        this.#read(
+          partition,
+          positions[partition.key] ?? 0,
+          origins[partition.key] ?? 0,
+          reader.signal,
+        )
           .finally(() => reader.abort())
           .catch(failed);
       }
@@ -133,14 +138,21 @@ export class RetainedMessages {
     return { messages, after: page.after };
   }
 
-  async #read(partition: Partition, start: number, signal: AbortSignal): Promise<void> {
+  async #read(
+    partition: Partition,
+    start: number,
+    origin: number,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { logs, logger, retained } = this.#deps;
     const facts = { partition: partitionName(partition.topic, partition.number) };
     for (let from = start, chunk; (chunk = await logs.read(partition, from, signal));) {
       if (this.#awaitsImport(partition)) return;
-      if (chunk.isGap)
+      if (chunk.isGap && chunk.next > origin)
         logger.warn('records were deleted before their retained MQTT messages were stored', facts);
-      const step = { partition: partition.key, from, ...this.#changesIn(chunk, partition) };
+      const isBeforeOrigin = from < origin;
+      const found = this.#changesIn(chunk, partition, isBeforeOrigin ? origin : Infinity);
+      const step = { partition: partition.key, from, isBeforeOrigin, ...found };
       const dropped = await retained.callShard(0, 'index', step);
       from = step.to;
       if (dropped.length === 0) continue;
@@ -155,12 +167,13 @@ export class RetainedMessages {
   #changesIn(
     { records, next }: Chunk,
     { topic, key: partition }: Partition,
+    end: number,
   ): Pick<RetainedCalls['index'][0], 'changes' | 'to'> {
     const changes = new Map<string, RetainedMessage | undefined>();
     let size = 0;
     for (const record of records.filter(isRetained)) {
       const { offset, timestampMs } = record;
-      if (size > CHANGES_BYTES) return { changes, to: offset };
+      if (size > CHANGES_BYTES || offset >= end) return { changes, to: offset };
       const name = this.#deps.mapping.nameOf(topic, record);
       if (name === undefined) continue;
       const message = messageIn(record, name, { topic, partition, offset, timestampMs });
