@@ -5,7 +5,7 @@ import { ROUTES } from './api.ts';
 import { CONTENT_CODINGS } from './limits.ts';
 import { NamedSchemas } from './named-schemas.ts';
 import type { Schema } from './named-schemas.ts';
-import { hasJsonBody, problem, warnings } from './route.ts';
+import { hasJsonBody, problem, skipped, warnings } from './route.ts';
 import type { Route } from './route.ts';
 
 export function openApiDocument(): object {
@@ -105,6 +105,8 @@ const eventOf = (message: z.ZodType): z.ZodType =>
     id: z.string().optional(),
     data: z.string().meta({
       contentMediaType: 'application/json',
-      contentSchema: schemaOf(z.union([message, z.strictObject({ warnings }), problem])),
+      contentSchema: schemaOf(
+        z.union([message, z.strictObject({ warnings, skipped: skipped.optional() }), problem]),
+      ),
     }),
   });

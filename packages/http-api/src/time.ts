@@ -38,3 +38,11 @@ export const secondsWarning = (ms: number, isExpired: boolean): string =>
   `timestamp ${ms} looks like seconds, but timestamps are in milliseconds: it is stored as ${new Date(ms).toISOString()}` +
   (isExpired ? ', and retention may delete the record at once' : '') +
   `; for ${new Date(ms * 1000).toISOString()}, write ${ms * 1000}`;
+
+/** Tells how to give `parameter` a time, to somebody who gave it a bare number. */
+export function timeSpelling(parameter: string, given: number): string {
+  const ms = [given * 1000, given].find((one) => looksLikeSeconds(one / 1000));
+  return ms === undefined
+    ? 'a time is written as 2026-11-21T08:00:00Z, or as @ and ms since 1970'
+    : `for the time ${new Date(ms).toISOString()}, write ${parameter}=@${given}`;
+}

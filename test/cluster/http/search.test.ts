@@ -186,6 +186,88 @@ test('a topic is emptied, and a search that was under way names what it lost', a
   await expect(api.ok('DELETE /v1/topics/table/records')).rejects.toThrow('compact,delete');
 });
 
+/** The data of a stream's first events. */
+async function firstEvents(path: string, count: number) {
+  const events = [];
+  for await (const { data } of api.events(path)) if (events.push(data) === count) break;
+  return events;
+}
+
+test('a read, a search and a stream warn of a start that is beyond the end', async () => {
+  await fill('slips', [{ value: 0, partition: 0 }], { partitions: 2 });
+  const warningsOf = async (from: string) =>
+    [
+      await api.ok(`GET /v1/topics/slips/records?from=${from}`),
+      await api.ok('POST /v1/topics/slips/search', { from }),
+      ...(await firstEvents(`/v1/topics/slips/events?from=${from}`, 1)),
+    ].map(({ warnings }) => warnings?.join());
+  for (const [from, advice] of [
+    ['1799039661000', 'for the time 2027-01-04T05:14:21.000Z, write from=@1799039661000'],
+    ['1799039661', 'for the time 2027-01-04T05:14:21.000Z, write from=@1799039661'],
+    ['20270104', 'a time is written as 2026-11-21T08:00:00Z'],
+    ['@1799039661000000', 'in the future'],
+  ])
+    expect(await warningsOf(from)).toEqual(Array(3).fill(expect.stringContaining(advice)));
+  for (const from of ['1', '-5', 'latest', `@${Date.now()}`])
+    expect(await warningsOf(from)).toEqual([undefined, undefined, undefined]);
+});
+
+test('a reset warns of a timestamp in seconds', async () => {
+  await fill('rewound', [{ value: 0 }]);
+  const reset = (timestamp: number) =>
+    api.ok('POST /v1/groups/rewinder/reset', { topics: [{ topic: 'rewound' }], to: { timestamp } });
+  expect((await reset(1799039661)).warnings).toEqual([expect.stringContaining('1799039661000')]);
+  expect((await reset(1799039661000)).warnings).toBeUndefined();
+});
+
+test('-N counts records, and not the offsets of markers or aborted records', async () => {
+  await api.ok('POST /v1/topics', { name: 'tail', partitions: 1 });
+  const producer = relevo.producer();
+  const send = (tx, value: unknown) => tx.send({ topic: 'tail', value: String(value) });
+  for (const n of numbers(12)) await producer.transaction((tx) => send(tx, `r${n}`));
+  const aborted = producer.transaction(async (tx) => {
+    await Promise.all(numbers(40).map((n) => send(tx, `aborted${n}`)));
+    throw new Error('given up');
+  });
+  await expect(aborted).rejects.toThrow('given up');
+  await api.ok('POST /v1/topics/tail/records', { records: [{ value: 'r12' }] });
+  await until('the abort', async () => (await readAll(api, 'tail')).length === 13);
+
+  const all = numbers(13).map((n) => `r${n}`);
+  const read = async (query: string) => values({ records: await readAll(api, 'tail', query) });
+  for (const count of [10, 0, 1, 2, 13, 14, 1_000])
+    expect(await read(`from=-${count}`)).toEqual(all.slice(Math.max(0, 13 - count)));
+  expect(values(await searchAll(api, 'tail', { from: -10 }))).toEqual(all.slice(-10));
+  const [, ...records] = await firstEvents('/v1/topics/tail/events?from=-10', 11);
+  expect(values({ records })).toEqual(all.slice(-10));
+  expect(await read('from=-3&isolation=read_uncommitted')).toEqual([
+    'aborted38',
+    'aborted39',
+    'r12',
+  ]);
+});
+
+test('a take names the records that its group has lost, until it is committed', async () => {
+  const records = numbers(5).map((n) => ({ value: n + 1 }));
+  await fill('lossy', records);
+  const take = (more = {}) =>
+    api.ok('POST /v1/groups/slow/take', { topic: 'lossy', limit: 1, ...more });
+  const commit = ({ token }) => api.ok('POST /v1/groups/slow/commit', { token });
+  await commit(await take());
+  await relevo.admin.deleteRecords({ topic: 'lossy', before: 3 });
+  const skipped = [{ partition: 0, from: 1, to: 3, reason: 'deleted' }];
+  expect(await take({ leaseMs: 100 })).toMatchObject({ records: [{ value: 4 }], skipped });
+  const again = await take({ waitMs: 20_000 });
+  expect(again).toMatchObject({ records: [{ value: 4 }], skipped });
+  await commit(again);
+  expect(await firstEvents('/v1/topics/lossy/events?from=1', 1)).toMatchObject([{ skipped }]);
+
+  await api.ok('DELETE /v1/topics/lossy/records');
+  expect(await take()).toMatchObject({ records: [], skipped: [{ from: 4, to: 5 }] });
+  expect(await take()).toEqual({ records: [] });
+  expect(await api.ok('POST /v1/groups/new/take', { topic: 'lossy' })).toEqual({ records: [] });
+});
+
 test('a partition without a leader is named, and searched once it is back', async () => {
   await fill(
     'single',

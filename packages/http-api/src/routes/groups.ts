@@ -11,6 +11,7 @@ import {
   number,
   offset,
   record,
+  skipped,
   string,
   values,
   waitMs,
@@ -94,6 +95,7 @@ export const GROUP_ROUTES = {
     output: z.object({
       records: z.array(record),
       token: string.optional().describe('Missing without records.'),
+      skipped: skipped.optional(),
     }),
   },
   commitRecords: {

@@ -25,7 +25,7 @@ import {
 import type { Route } from '../route.ts';
 
 const START =
-  '`earliest`, `latest`, an offset, `-N` for the last N offsets of each partition, or a time with its zone.';
+  '`earliest`, `latest`, an offset, `-N` for the last N records of each partition, a time with its zone, or `@` and ms since 1970.';
 const partitions = z.array(index).optional().describe('Default: all.');
 const cursor = string
   .optional()

@@ -68,7 +68,9 @@ export interface StreamEvent<Data> {
   readonly event?: string;
   readonly id?: string;
   /** The event's payload. Without it, the event only keeps the stream alive. */
-  readonly data?: Data | Record<string, never>;
+  readonly data?:
+    | Data
+    | (Pick<Output<'readRecords'>, 'skipped'> & { readonly warnings?: readonly string[] });
 }
 
 /** An object with one handler function for each HTTP route in `Table`, keyed by the route's name. */

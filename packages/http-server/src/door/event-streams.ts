@@ -11,6 +11,9 @@ import { problemOf } from './problems.ts';
 
 /** How long a browser waits before it reconnects a broken event stream. */
 const RETRY_MS = 500;
+const MEDIA_TYPE = 'text/event-stream';
+/** Characters that JSON need not escape, but at which some clients, such as Python's, split lines. */
+const LINE_SEPARATORS = /[\u0085\u2028\u2029]/g;
 
 export class EventStreams {
   readonly #deps: HttpDoorDeps;
@@ -65,12 +68,28 @@ export class EventStreams {
       this.#open--;
     }
   }
+
+  /**
+   * Answers an EventSource whose stream cannot begin now with a `problem` event, after which it
+   * reconnects. Any status but 200 would end it for good (HTML, "Server-sent events"). For other
+   * clients and for lasting errors, it throws the error again.
+   */
+  askToReconnect(error: unknown, reply: FastifyReply): void {
+    const { accept, 'last-event-id': id = '' } = reply.request.headers;
+    if (accept !== MEDIA_TYPE || !(error instanceof ApiError)) throw error;
+    const problem = problemOf(error, this.#deps.logger);
+    if (!problem.retriable) throw error;
+    // A new connection lets a load balancer choose another broker.
+    begin(reply.header('connection', 'close'));
+    // Repeat the id: by the standard, a stream's first event without one clears the client's.
+    reply.raw.end(textOf({ event: 'problem', id: String(id), data: problem }));
+  }
 }
 
 function begin(reply: FastifyReply): void {
   const headers = reply
     .hijack()
-    .headers({ 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' })
+    .headers({ 'content-type': `${MEDIA_TYPE}; charset=utf-8`, 'x-accel-buffering': 'no' })
     .getHeaders();
   for (const [name, value = ''] of Object.entries(headers)) reply.raw.setHeader(name, value);
   reply.raw.write(`retry: ${RETRY_MS}\n`);
@@ -79,5 +98,8 @@ function begin(reply: FastifyReply): void {
 function textOf({ event, id, data }: StreamEvent<unknown>): string {
   if (data === undefined) return ':\n\n';
   // Stored JSON may have line breaks between its values, which would end the `data:` line.
-  return `${event ? `event: ${event}\n` : ''}${id ? `id: ${id}\n` : ''}data: ${jsonWithRaw(data).replaceAll(/[\r\n]/g, ' ')}\n\n`;
+  const json = jsonWithRaw(data)
+    .replaceAll(/[\r\n]/g, ' ')
+    .replaceAll(LINE_SEPARATORS, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return `${event ? `event: ${event}\n` : ''}${id ? `id: ${id}\n` : ''}data: ${json}\n\n`;
 }

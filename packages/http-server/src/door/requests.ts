@@ -75,7 +75,7 @@ export class Requests {
     // Caches the JSON of responses that many callers share. Handlers mark those with
     // `Object.freeze`.
     const encoded = new WeakMap<object, Buffer>();
-    return (reply, origin) =>
+    const respond = (reply: FastifyReply, origin: Origin): Promise<void> =>
       this.#inSession(route, reply, origin, async (admitted) => {
         const { request } = reply;
         const { caller, signal, reservation, warnings } = admitted;
@@ -117,6 +117,9 @@ export class Requests {
         reservation.set(bytes.length);
         return void reply.type('application/json; charset=utf-8').send(bytes);
       });
+    if (!route.isStream) return respond;
+    return (reply, origin) =>
+      respond(reply, origin).catch((error: unknown) => this.#streams.askToReconnect(error, reply));
   }
 
   /**

@@ -43,13 +43,19 @@ export function cursorIn(text: string): Cursor {
   return { topicId, isWhole: scope === 'all', positions };
 }
 
+/** The N of `from=-N`, which asks for the last N records. Undefined for any other start. */
+export const lastCountIn = (from: string): number | undefined =>
+  /^-\d{1,15}$/.test(from) ? Number(from.slice(1)) : undefined;
+
+/** Parses `from`. For `-N` it gives the whole log, which `rangesToRead` then narrows. */
 export function startIn(from: string): Start {
   if (from === 'earliest' || from === 'latest') return from;
-  if (/^-?\d{1,15}$/.test(from)) return { offset: Number(from) };
+  if (lastCountIn(from) !== undefined) return 'earliest';
+  if (/^\d{1,15}$/.test(from)) return { offset: Number(from) };
   const timestampMs = timeIn(from);
   if (timestampMs !== undefined) return { timestampMs };
   throw invalid(
-    'from: use earliest, latest, an offset, -N for the last N, or a time such as 2026-11-21T08:00:00Z',
+    'from: use earliest, latest, an offset, -N for the last N, a time such as 2026-11-21T08:00:00Z, or @ and ms since 1970',
   );
 }
 

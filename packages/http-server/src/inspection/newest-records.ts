@@ -6,9 +6,10 @@ import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { LogOffsets } from '@relevo/groups/log-offsets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { Skipped } from '@relevo/node/peers/calls/search';
+import type { OffsetRange, Skipped } from '@relevo/node/peers/calls/search';
 import type { Access } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
+import type { ReadEnd } from '@relevo/services/core/fetches';
 import type { Reservation } from '@relevo/services/core/memory-pool';
 import { sizeOf } from '@relevo/services/relay/consumed-messages';
 import { copyOf } from '@relevo/services/relay/decoded-batches';
@@ -25,6 +26,8 @@ import type { Scanner } from './scanner.ts';
 const WINDOW_OFFSETS = { first: 8, max: 16_384 };
 const PARALLEL_READS = 16;
 const BUDGET_MS = 5_000;
+/** How long records are counted before a read of the last N begins. */
+const COUNT_BUDGET_MS = 2_000;
 /**
  * Timestamps can be out of order. So a query for the records older than a time T does not end at
  * the first record whose timestamp is T or later, but examines this many further offsets.
@@ -48,6 +51,10 @@ export interface NewestPage extends Pick<NewestRequest, 'ends'> {
   readonly hasMore: boolean;
 }
 
+export interface LastRange extends OffsetRange {
+  readonly isExact: boolean;
+}
+
 export interface NewestRecordsDeps {
   readonly clock: Clock;
   readonly access: Access;
@@ -69,7 +76,10 @@ interface Tail {
   hasFailed?: true;
 }
 
-interface Reading extends NewestRequest {
+interface Reading extends Pick<NewestRequest, 'topic' | 'beforeMs'> {
+  /** The most bytes of records that one partition buffers. */
+  readonly bytesMax: number;
+  readonly upTo?: ReadEnd;
   readonly skipped: Skipped[];
   readonly deadlineMs: number;
 }
@@ -85,7 +95,12 @@ export class NewestRecords {
     const { access, clock } = this.#deps;
     access.check(caller, 'fetch', 'topic', request.topic.name);
     const { tails, skipped } = await this.#locate(request);
-    const reading = { ...request, skipped, deadlineMs: clock.monotonicMs() + BUDGET_MS };
+    const reading = {
+      ...request,
+      skipped,
+      bytesMax: PAGE_BYTES / request.ends.size,
+      deadlineMs: clock.monotonicMs() + BUDGET_MS,
+    };
     let candidates: Tail[] = [];
     for (let at = 0; at < tails.length; at += PARALLEL_READS) {
       const some = tails.slice(at, at + PARALLEL_READS);
@@ -110,6 +125,46 @@ export class NewestRecords {
         tails.some(({ from, end }) => from < end) ||
         skipped.some(({ reason }) => reason === 'unavailable'),
     };
+  }
+
+  /**
+   * Narrows each range to its last `count` records. Offsets do not tell where those begin, because
+   * markers, aborted records and compaction leave gaps. If time runs out or a read fails, each
+   * remaining offset counts as a record, and `isExact` is false. The caller checks the right to read.
+   */
+  async lastRanges(
+    topic: LiveTopic,
+    ranges: readonly OffsetRange[],
+    count: number,
+    upTo: ReadEnd,
+  ): Promise<LastRange[]> {
+    const reading = {
+      topic,
+      upTo,
+      beforeMs: undefined,
+      skipped: [],
+      bytesMax: PAGE_BYTES / Math.min(ranges.length, PARALLEL_READS),
+      deadlineMs: this.#deps.clock.monotonicMs() + COUNT_BUDGET_MS,
+    };
+    const narrowed: LastRange[] = [];
+    for (let at = 0; at < ranges.length; at += PARALLEL_READS) {
+      const some = ranges.slice(at, at + PARALLEL_READS);
+      narrowed.push(...(await Promise.all(some.map((one) => this.#last(one, count, reading)))));
+    }
+    return narrowed;
+  }
+
+  async #last(range: OffsetRange, count: number, reading: Reading): Promise<LastRange> {
+    const tail: Tail = { ...range, window: Math.min(count, WINDOW_OFFSETS.max), records: [] };
+    let left = count;
+    while (left > 0 && left < tail.end - tail.from) {
+      if (tail.hasFailed || this.#deps.clock.monotonicMs() >= reading.deadlineMs)
+        return { ...range, from: tail.end - left, isExact: false };
+      await this.#fill(tail, reading);
+      left -= tail.records.splice(-left).length;
+      putBack(tail);
+    }
+    return { ...range, from: left === 0 ? tail.end : tail.from, isExact: true };
   }
 
   async #locate({
@@ -155,7 +210,7 @@ export class NewestRecords {
 
   async #readWindow(
     tail: Tail,
-    { topic, ends, beforeMs = Infinity, skipped }: Reading,
+    { topic, bytesMax, upTo, beforeMs = Infinity, skipped }: Reading,
   ): Promise<void> {
     const { partition, end } = tail;
     const kept: ConsumedRecord[] = [];
@@ -168,6 +223,7 @@ export class NewestRecords {
         to,
         end,
         bytes: 0,
+        upTo,
       });
       to = read.next;
       if (to < end && end - start > WINDOW_OFFSETS.max) {
@@ -182,11 +238,7 @@ export class NewestRecords {
       }
       // Drop the oldest records until the rest fit into this partition's share of the page size.
       // The dropped offsets count as unread again.
-      for (
-        let [first] = kept;
-        first && kept.length > 1 && bytes > PAGE_BYTES / ends.size;
-        [first] = kept
-      ) {
+      for (let [first] = kept; first && kept.length > 1 && bytes > bytesMax; [first] = kept) {
         kept.shift();
         bytes -= sizeOf(first);
         start = first.offset + 1;

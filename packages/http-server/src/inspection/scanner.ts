@@ -39,6 +39,8 @@ export interface Scan extends PartitionAddress {
   /** The next offset to read. It advances during the scan, so after an error it shows how far the scan got. */
   to: number;
   bytes: number;
+  /** Default: `stable`, which leaves out open and aborted transactions. */
+  readonly upTo?: ReadEnd | undefined;
 }
 
 export interface Visitor {
@@ -134,7 +136,7 @@ export class Scanner {
   }
 
   async #readNext(scan: Scan): Promise<FetchedBatches> {
-    const fetched = await this.read(scan, scan.to, 'stable', READ_BYTES);
+    const fetched = await this.read(scan, scan.to, scan.upTo ?? 'stable', READ_BYTES);
     scan.bytes += fetched.batches.length;
     return fetched;
   }

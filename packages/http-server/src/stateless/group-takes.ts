@@ -12,6 +12,7 @@ import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '@relevo/node/coordinators/group-host';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { Call } from '@relevo/node/peers/calls/schema';
+import type { Skipped } from '@relevo/node/peers/calls/search';
 import type { Committed, GroupProgress, InGroup, Taken } from '@relevo/node/peers/calls/stateless';
 import { LEASES_ACQUIRE, LEASES_COMMIT, LEASES_PROGRESS } from '@relevo/node/peers/calls/stateless';
 import type { Access } from '@relevo/services/core/access';
@@ -23,6 +24,7 @@ import type { GroupLeases } from './group-leases.ts';
 import { OpenTakes } from './open-takes.ts';
 import type { OpenTake, OpenTakesDeps } from './open-takes.ts';
 import type { Page, PageRequest, Pages } from './pages.ts';
+import { skip } from './skipped.ts';
 
 /** How often a request that waits for records looks for partitions whose lease has ended. */
 const LOOK_MS = 250;
@@ -40,7 +42,10 @@ export interface GroupTake
 
 export interface TakenRecords {
   readonly records: Page['records'];
-  readonly taken: Taken;
+  /** What to commit. Absent if there are no records. */
+  readonly taken?: Taken;
+  /** The offsets that were deleted before the group had read them. */
+  readonly skipped: readonly Skipped[];
 }
 
 export interface GroupTakesDeps extends OpenTakesDeps, RetryDeps {
@@ -75,7 +80,7 @@ export class GroupTakes {
 
   /**
    * Reads the group's next records and leases them to the caller. Returns undefined if no unleased
-   * partition has records.
+   * partition has records, or has lost any.
    */
   async take(caller: Caller, request: GroupTake): Promise<TakenRecords | undefined> {
     const { clock, pages } = this.#deps;
@@ -87,7 +92,12 @@ export class GroupTakes {
       const outcome = await this.#round(caller, topic, { ...request, waitMs });
       if (typeof outcome === 'object') {
         const { taken } = outcome;
-        this.#open.add(taken.id, { ...taken, caller, operation: 'commitOffsets' }, request.leaseMs);
+        if (taken)
+          this.#open.add(
+            taken.id,
+            { ...taken, caller, operation: 'commitOffsets' },
+            request.leaseMs,
+          );
         return outcome;
       }
       if (waitMs === 0 && (outcome === 'nothing' || round >= ROUNDS_MIN)) break;
@@ -114,7 +124,7 @@ export class GroupTakes {
     topic: LiveTopic,
     request: GroupTake,
   ): Promise<TakenRecords | 'nothing' | 'again'> {
-    const { pages, random, timers } = this.#deps;
+    const { random, timers } = this.#deps;
     const take = {
       group: request.group,
       topic: topic.name,
@@ -128,14 +138,7 @@ export class GroupTakes {
     const free = offsets.filter(({ isLeased }) => !isLeased);
     if (free.length === 0) await sleepOrYield(timers, request.waitMs);
     free.push(...free.splice(0, Math.floor(random.float() * free.length)));
-    const positions = new Map(
-      free.map(({ partition, from }) => [partition, { offset: from, leaderEpoch: -1 }]),
-    );
-    const page = await pages
-      .read(caller, { ...request, topic, positions, upTo: 'stable' })
-      .catch((error: unknown) => {
-        if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
-      });
+    const page = await this.#read(caller, topic, free, request);
     if (page === undefined) return this.#place(take, topic, committed, request);
     const read = free
       .map((at) => ({ to: page.positions.get(at.partition)?.offset ?? at.from, ...at }))
@@ -147,15 +150,59 @@ export class GroupTakes {
     };
     const granted = new Set(taken.spans.map(({ partition }) => partition));
     const records = page.records.filter(({ partition }) => granted.has(partition));
+    const skipped = taken.spans.flatMap(({ partition, from }) =>
+      skip('deleted', partition, from, page.logStarts.get(partition) ?? from),
+    );
     // The offsets that were read may hold only transaction markers and aborted records. The client
     // then has nothing to process, so commit those offsets on its behalf.
-    if (records.length === 0) await this.#commit(taken);
-    else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
-    else return { records, taken };
+    if (records.length === 0) {
+      if ((await this.#commit(taken)) && skipped.length > 0) return { records, skipped };
+    } else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
+    else return { records, taken, skipped };
     return 'again';
   }
 
-  /** Initializes or resets the group's offset in each partition whose committed offset is missing or out of range. */
+  /**
+   * Reads from the committed offsets, or from the log's start where those are deleted. The group
+   * passes a deleted range only with the take's commit, so a take that is lost names it again.
+   * Returns undefined if an offset is still out of range.
+   */
+  async #read(
+    caller: Caller,
+    topic: LiveTopic,
+    free: readonly Committed[],
+    request: GroupTake,
+  ): Promise<(Page & { readonly logStarts: ReadonlyMap<number, number> }) | undefined> {
+    const { pages } = this.#deps;
+    const logStarts = new Map<number, number>();
+    const read = (): Promise<Page | void> => {
+      const positions = new Map(
+        free.map(({ partition, from }) => [
+          partition,
+          { offset: Math.max(from, logStarts.get(partition) ?? 0), leaderEpoch: -1 },
+        ]),
+      );
+      return pages
+        .read(caller, { ...request, topic, positions, upTo: 'stable' })
+        .catch((error: unknown) => {
+          if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
+        });
+    };
+    let page = await read();
+    if (page === undefined) {
+      for (const { partition, from } of await pages.ranges(
+        topic,
+        'earliest',
+        undefined,
+        'committed',
+      ))
+        logStarts.set(partition, from);
+      page = await read();
+    }
+    return page === undefined ? undefined : { ...page, logStarts };
+  }
+
+  /** Initializes or resets the group's offset in each partition whose committed offset is missing or beyond the end. */
   async #place(
     take: Omit<Taken, 'spans'>,
     topic: LiveTopic,
@@ -170,7 +217,7 @@ export class GroupTakes {
       : pages.ranges(topic, 'earliest', undefined, 'committed'));
     const spans = ranges.flatMap(({ partition, from, end }) => {
       const at = committed.get(partition) ?? uncommitted(partition);
-      return at.from < from || at.from > end ? [{ to: from, ...at }] : [];
+      return at.from < 0 || at.from > end ? [{ to: from, ...at }] : [];
     });
     await this.#commit({ ...take, spans });
     return 'again';

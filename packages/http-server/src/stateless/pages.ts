@@ -29,10 +29,7 @@ export const PAGE_BYTES: number = 4 * 1024 * 1024;
 export type Start =
   | 'earliest'
   | 'latest'
-  /**
-   * Start reading at this offset. A negative offset counts back from the log's end. An offset
-   * outside the log is clamped to the log's start or end.
-   */
+  /** Start reading at this offset. One outside the log is clamped to the log's start or end. */
   | { readonly offset: number }
   | { readonly timestampMs: number };
 
@@ -118,11 +115,7 @@ export class Pages {
         ]);
         if (start === 'latest' || first < 0) return { partition, from: end, end };
         const offset = start === 'earliest' || isTime ? first : start.offset;
-        return {
-          partition,
-          from: Math.min(end, Math.max(first, offset < 0 ? end + offset : offset)),
-          end,
-        };
+        return { partition, from: Math.min(end, Math.max(first, offset)), end };
       }),
     );
   }
@@ -292,7 +285,7 @@ export class Pages {
  * offset in `start` up to `from`, where reading really begins.
  */
 export const deletedBefore = (start: Start, partition: number, from: number): Skipped[] =>
-  typeof start === 'object' && 'offset' in start && start.offset >= 0
+  typeof start === 'object' && 'offset' in start
     ? skip('deleted', partition, start.offset, from)
     : [];
 

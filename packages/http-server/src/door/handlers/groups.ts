@@ -2,6 +2,7 @@ import { totalLag } from '@relevo/domain/group-lag';
 import type { ResetTarget } from '@relevo/groups/reset-plan';
 import type { CheckedInput } from '@relevo/http-api/api';
 import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
+import { looksLikeSeconds } from '@relevo/http-api/time';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 import { invalid } from '../problems.ts';
 import { shown } from '../record-bodies.ts';
@@ -16,11 +17,15 @@ export const groupHandlers = ({
   topicConsumers,
 }: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
   takeRecords: async (input, { caller, signal, reservation }) => {
-    const { records = [], taken } =
-      (await groupTakes.take(caller, { ...input, signal, reservation })) ?? {};
+    const {
+      records = [],
+      taken,
+      skipped = [],
+    } = (await groupTakes.take(caller, { ...input, signal, reservation })) ?? {};
     return {
       records: records.map((record) => shown(record, input)),
       token: taken && TAKE_TOKEN.write(taken),
+      skipped: skipped.length > 0 ? skipped : undefined,
     };
   },
   commitRecords: async ({ group, token }, { caller }) => {
@@ -67,8 +72,13 @@ export const groupHandlers = ({
       })),
     };
   },
-  resetGroup: async (input, { caller }) => {
-    const offsets = await groupAdmin.reset(caller, { ...input, to: targetOf(input.to) });
+  resetGroup: async (input, { caller, warnings }) => {
+    const to = targetOf(input.to);
+    if (to.kind === 'time' && looksLikeSeconds(to.timestampMs))
+      warnings.add(
+        `to: timestamps are in milliseconds, so this one is in 1970; if it is in seconds, write ${to.timestampMs * 1000}`,
+      );
+    const offsets = await groupAdmin.reset(caller, { ...input, to });
     return {
       offsets: offsets.map((at) => ({
         ...at,

@@ -7,31 +7,32 @@ import type { Skipped } from '@relevo/node/peers/calls/search';
 import { deletedBefore } from '../../stateless/pages.ts';
 import type { PageRequest } from '../../stateless/pages.ts';
 import { merged } from '../../stateless/skipped.ts';
+import { warningsField } from '../call.ts';
 import type { Call, Handlers, HttpDoorDeps, StreamEvent } from '../call.ts';
 import { invalid } from '../problems.ts';
 import { shown } from '../record-bodies.ts';
 import { SEARCH_CURSOR, cursorIn, cursorText, endTimeIn, startIn } from '../tokens.ts';
 import type { Cursor } from '../tokens.ts';
 import { jobOf } from './queues.ts';
+import { rangesToRead } from './read-start.ts';
 import { writeRecords } from './write-records.ts';
 
 /** How often an idle event stream sends a keep-alive and looks for new partitions. */
 const QUIET_MS = 5_000;
+/** How long a resumed event stream gives the leaders to refuse its position, before it answers with 200. */
+const RESUME_CHECK_MS = 100;
 /** An offset beyond the end of any log. It is the largest that a paging cursor can hold. */
 const BEYOND_ANY_LOG = 10 ** 15 - 1;
 
 type Reading = CheckedInput<'followRecords'>;
+type Place = Cursor & Omit<PageRequest, 'limit' | 'waitMs'>;
 
 export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTES> => ({
   writeRecords: (input, call) => writeRecords(deps, input, call),
   readRecords: async (input, call) => {
     const at = await place(deps, input, call, input.cursor ? cursorIn(input.cursor) : undefined);
     const { records, positions, atEnd } = await deps.pages.read(call.caller, { ...input, ...at });
-    const skipped = input.cursor
-      ? []
-      : [...at.positions].flatMap(([partition, { offset }]) =>
-          deletedBefore(startIn(input.from), partition, offset),
-        );
+    const skipped = input.cursor ? [] : deletedAtStart(input, at);
     // Report what cannot be read now, such as leaderless partitions or open transactions. That
     // takes extra calls, so do it only when the client has run out of records to read.
     if (atEnd || (input.waitMs === 0 && records.length < input.limit))
@@ -70,10 +71,12 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
 });
 
 async function searchRecords(
-  { pages, search }: HttpDoorDeps,
+  deps: HttpDoorDeps,
   input: CheckedInput<'searchRecords'>,
-  { caller, reservation }: Call,
+  call: Call,
 ): Promise<Output<'searchRecords'>> {
+  const { pages, search } = deps;
+  const { caller, reservation } = call;
   const { key, header, text, field, ignoreCase, cel, limit, budgetMs } = input;
   const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, before?.topicId);
@@ -98,6 +101,11 @@ async function searchRecords(
       'LEADER_NOT_AVAILABLE',
       `partition ${missing.partition} cannot be searched now: ${missing.detail}`,
     );
+  const ranges = await rangesToRead(
+    deps,
+    { topic, from, ranges: added.ranges, upTo: 'stable' },
+    call,
+  );
   const found = await search.run(
     caller,
     topic,
@@ -105,7 +113,7 @@ async function searchRecords(
       filter: { key, header, text, field, ignoreCase, cel, sinceMs, beforeMs },
       covered: [
         ...(before?.covered ?? []),
-        ...added.ranges.map((range) => ({ ...range, to: range.from })),
+        ...ranges.map((range) => ({ ...range, to: range.from })),
       ],
       limit,
       budgetMs,
@@ -183,11 +191,13 @@ function checkCursorSize(partitions: readonly number[]): void {
  * was added after the paging cursor was issued is read from its beginning.
  */
 async function place(
-  { pages }: HttpDoorDeps,
+  deps: HttpDoorDeps,
   input: Reading,
-  { caller, signal, reservation }: Call,
+  call: Call,
   cursor: Cursor | undefined,
-): Promise<Cursor & Omit<PageRequest, 'limit' | 'waitMs'>> {
+): Promise<Place> {
+  const { pages } = deps;
+  const { caller, signal, reservation } = call;
   const topic = await pages.open(
     caller,
     input.topic,
@@ -202,14 +212,10 @@ async function place(
   ];
   checkCursorSize(wanted);
   const missing = wanted.filter((partition) => !positions.has(partition));
-  for (const { partition, from } of await pages.ranges(
-    topic,
-    cursor ? 'earliest' : startIn(input.from),
-    missing,
-    upTo,
-  )) {
-    positions.set(partition, { offset: from, leaderEpoch: -1 });
-  }
+  const from = cursor ? 'earliest' : input.from;
+  const ranges = await pages.ranges(topic, startIn(from), missing, upTo);
+  for (const range of await rangesToRead(deps, { topic, from, ranges, upTo }, call))
+    positions.set(range.partition, { offset: range.from, leaderEpoch: -1 });
   return {
     topic,
     topicId: topic.id,
@@ -222,6 +228,12 @@ async function place(
   };
 }
 
+/** The offsets that `from` asks for, but that are deleted. */
+const deletedAtStart = ({ from }: Reading, { positions }: Place): Skipped[] =>
+  [...positions].flatMap(([partition, { offset }]) =>
+    deletedBefore(startIn(from), partition, offset),
+  );
+
 async function* follow(
   deps: HttpDoorDeps,
   input: Reading,
@@ -229,26 +241,33 @@ async function* follow(
 ): AsyncGenerator<StreamEvent<ApiRecord>> {
   const last = call.headers['last-event-id']?.toString() || input.cursor;
   let at = await place(deps, input, call, last ? cursorIn(last) : undefined);
-  // Send a cursor at once: a client that reconnects before the first record must resume here, and
-  // not at a later `latest`.
-  yield { event: 'ready', id: cursorText(at), data: {} };
-  while (!call.signal.aborted) {
-    const positions = yield* eventsOfPage(deps, input, call, at);
+  const skipped = last ? [] : deletedAtStart(input, at);
+  const data = { ...warningsField([...call.warnings]), ...(skipped.length > 0 && { skipped }) };
+  const ready = { event: 'ready', id: cursorText(at), data };
+  // A new client gets a cursor at once: if it reconnects before the first record, it must resume
+  // here, and not at a later `latest`. One that resumes is answered after the first read, because
+  // only an error status keeps an EventSource from asking for a deleted position for ever.
+  if (!last) yield ready;
+  for (let first = last ? ready : undefined; !call.signal.aborted; first = undefined) {
+    const positions = yield* eventsOfPage(deps, input, call, at, first);
     at = await place(deps, input, call, { ...at, positions });
   }
 }
 
 /**
  * Yields one page of records as events, and returns the positions after it. The records can then be
- * garbage-collected, even while the next page is awaited.
+ * garbage-collected, even while the next page is awaited. `first` precedes them, once they are read.
  */
 async function* eventsOfPage(
   { pages }: HttpDoorDeps,
   input: Reading,
   { caller }: Call,
-  at: Awaited<ReturnType<typeof place>>,
+  at: Place,
+  first: StreamEvent<ApiRecord> | undefined,
 ): AsyncGenerator<StreamEvent<ApiRecord>, Cursor['positions']> {
-  const page = await pages.read(caller, { ...at, limit: RECORDS_MAX, waitMs: QUIET_MS });
+  const waitMs = first ? RESUME_CHECK_MS : QUIET_MS;
+  const page = await pages.read(caller, { ...at, limit: RECORDS_MAX, waitMs });
+  if (first) yield first;
   const cursor = { ...at, positions: new Map(at.positions) };
   for (const record of page.records) {
     cursor.positions.set(record.partition, {

@@ -1,0 +1,50 @@
+/** Applies the parameter `from` of a read, a search or an event stream, and warns of likely slips. */
+import { timeSpelling } from '@relevo/http-api/time';
+import type { OffsetRange } from '@relevo/node/peers/calls/search';
+import type { ReadEnd } from '@relevo/services/core/fetches';
+import type { Topic } from '@relevo/services/core/topics';
+import type { Start } from '../../stateless/pages.ts';
+import type { Call, HttpDoorDeps } from '../call.ts';
+import { lastCountIn, startIn } from '../tokens.ts';
+
+/** A start time may be this far ahead without a warning, because clocks and zones differ. */
+const AHEAD_MS_MAX = 24 * 3_600_000;
+
+export interface ReadStart {
+  readonly topic: Topic;
+  readonly from: string;
+  /** The ranges that begin at `startIn(from)`. */
+  readonly ranges: readonly OffsetRange[];
+  readonly upTo: ReadEnd;
+}
+
+/** Returns the ranges to read. For `from=-N`, each is narrowed to its last N records. */
+export async function rangesToRead(
+  { newestRecords, clock }: HttpDoorDeps,
+  { topic, from, ranges, upTo }: ReadStart,
+  { warnings }: Call,
+): Promise<readonly OffsetRange[]> {
+  const count = lastCountIn(from);
+  if (count === undefined) {
+    const slip = slipIn(startIn(from), ranges, clock.wallMs());
+    if (slip !== undefined) warnings.add(`from: ${slip}`);
+    return ranges;
+  }
+  const last = await newestRecords.lastRanges(topic, ranges, count, upTo);
+  if (last.some(({ isExact }) => !isExact))
+    warnings.add(
+      `from: the last ${count} records could not all be counted now, so offsets were counted instead; transactions and compaction leave fewer records than offsets`,
+    );
+  return last.map(({ partition, from: first, end }) => ({ partition, from: first, end }));
+}
+
+function slipIn(start: Start, ranges: readonly OffsetRange[], nowMs: number): string | undefined {
+  if (typeof start === 'string' || ranges.length === 0) return undefined;
+  if ('timestampMs' in start)
+    return start.timestampMs > nowMs + AHEAD_MS_MAX
+      ? 'this time is in the future; after @, write seconds or milliseconds since 1970'
+      : undefined;
+  const { offset } = start;
+  if (ranges.some(({ end }) => offset <= end)) return undefined;
+  return `${offset} is taken as an offset, and no partition can be read that far, so reading starts at the end; ${timeSpelling('from', offset)}`;
+}
