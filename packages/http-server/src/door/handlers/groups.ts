@@ -3,6 +3,7 @@ import type { ResetTarget } from '@relevo/groups/reset-plan';
 import type { CheckedInput } from '@relevo/http-api/api';
 import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
 import { looksLikeSeconds } from '@relevo/http-api/time';
+import { withRetries } from '@relevo/services/core/failover-retries';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 import { invalid } from '../problems.ts';
 import { shown } from '../record-bodies.ts';
@@ -15,6 +16,9 @@ export const groupHandlers = ({
   groupAdmin,
   overview,
   topicConsumers,
+  clock,
+  timers,
+  random,
 }: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
   takeRecords: async (input, { caller, signal, reservation }) => {
     const {
@@ -72,13 +76,19 @@ export const groupHandlers = ({
       })),
     };
   },
-  resetGroup: async (input, { caller, warnings }) => {
+  resetGroup: async (input, { caller, signal, warnings }) => {
     const to = targetOf(input.to);
     if (to.kind === 'time' && looksLikeSeconds(to.timestampMs))
       warnings.add(
         `to: timestamps are in milliseconds, so this one is in 1970; if it is in seconds, write ${to.timestampMs * 1000}`,
       );
-    const offsets = await groupAdmin.reset(caller, { ...input, to });
+    const reset = (): ReturnType<typeof groupAdmin.reset> =>
+      groupAdmin.reset(caller, { ...input, to });
+    // Wait for the coordinator, as a take does. Only a shift must not be applied twice.
+    const mayRepeat = !input.execute || to.kind !== 'shift';
+    const offsets = await (mayRepeat
+      ? withRetries({ clock, timers, random }, reset, signal)
+      : reset());
     return {
       offsets: offsets.map((at) => ({
         ...at,
