@@ -144,6 +144,9 @@ function passingOn(
     const refusal = clients?.admitHttp(
       `${request.socket.remoteAddress}:${request.socket.remotePort}`,
     );
+    // An EventSource gives up after any error status, but reconnects after a broken connection.
+    if (refusal !== undefined && request.headers.accept === 'text/event-stream')
+      return void request.socket.destroy();
     if (refusal !== undefined) return refuse(raw, 503, refusal.message, refusal.code);
     request.socket.setTimeout(SILENCE_MS);
     (handler ??= create()).then(

@@ -137,6 +137,12 @@ test('with ulimit -n 1024 and 1,200 clients, segments roll, and nodes and probes
 
   const refusal = await clientOf({ brokers: [broker] }).send('GET /v1/topics');
   expect(refusal).toMatchObject({ status: 503, json: { code: 'THROTTLED', retriable: true } });
+  // An EventSource gives up after any error status, but reconnects after a broken connection.
+  await expect(
+    clientOf({ brokers: [broker] }).send('GET /v1/topics/orders/events', undefined, {
+      accept: 'text/event-stream',
+    }),
+  ).rejects.toThrow('socket hang up');
   const late = Relevo.connect({
     bootstrap: [broker.address],
     logLevel: 'silent',
