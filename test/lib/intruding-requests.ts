@@ -10,6 +10,8 @@ export const OPEN = new Set([
   'SaslHandshake',
   'SaslAuthenticate',
   'Login.Authenticate',
+  // These refuse everybody alike.
+  ...['Create', 'Renew', 'Expire', 'Describe'].map((verb) => `${verb}DelegationToken`),
 ]);
 /** These leave out what the caller may not see. */
 export const LISTINGS =

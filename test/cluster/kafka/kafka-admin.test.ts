@@ -622,7 +622,8 @@ test('clients learn which versions work, and old ones can read the answer', asyn
     expect(errorCode).toBe(0);
     expect(apiKeys).toContainEqual({ apiKey: 19, minVersion: 2, maxVersion: 7 });
     const least = { 3: [1, 1, 1], 4: [0, 0, 0] }[version] ?? [];
-    expect(supportedFeatures.map(({ minVersion }) => minVersion)).toEqual(least);
+    const switches = supportedFeatures.filter(({ name }) => name !== 'metadata.version');
+    expect(switches.map(({ minVersion }) => minVersion)).toEqual(least);
   }
   const refused = await any().call(ApiVersionsApi, apiVersionsRequest({ clientSoftwareName: '!' }));
   expect(refused.errorCode).toBe(numberOf('INVALID_REQUEST'));
