@@ -314,7 +314,7 @@ describe('metadata', () => {
   test('does not create topics that clients do not want, or that have bad or reserved names', async () => {
     const { topics } = await metadataOf(['unwanted'], { mayCreate: false });
     expect(topics[0]?.errorCode).toBe(numberOf('UNKNOWN_TOPIC_OR_PARTITION'));
-    const others = await metadataOf(['a/b', '__transaction_state'], { mayCreate: true });
+    const others = await metadataOf(['a/b', '__relevo_schedules'], { mayCreate: true });
     expect(others.topics.map(({ errorCode }) => errorCode)).toEqual([
       numberOf('INVALID_TOPIC_EXCEPTION'),
       numberOf('UNKNOWN_TOPIC_OR_PARTITION'),
