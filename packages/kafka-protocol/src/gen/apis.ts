@@ -255,6 +255,38 @@ import {
   AlterUserScramCredentialsResponseCodec,
 } from './alter-user-scram-credentials-response.ts';
 import {
+  type CreateDelegationTokenRequest,
+  CreateDelegationTokenRequestCodec,
+} from './create-delegation-token-request.ts';
+import {
+  type CreateDelegationTokenResponse,
+  CreateDelegationTokenResponseCodec,
+} from './create-delegation-token-response.ts';
+import {
+  type RenewDelegationTokenRequest,
+  RenewDelegationTokenRequestCodec,
+} from './renew-delegation-token-request.ts';
+import {
+  type RenewDelegationTokenResponse,
+  RenewDelegationTokenResponseCodec,
+} from './renew-delegation-token-response.ts';
+import {
+  type ExpireDelegationTokenRequest,
+  ExpireDelegationTokenRequestCodec,
+} from './expire-delegation-token-request.ts';
+import {
+  type ExpireDelegationTokenResponse,
+  ExpireDelegationTokenResponseCodec,
+} from './expire-delegation-token-response.ts';
+import {
+  type DescribeDelegationTokenRequest,
+  DescribeDelegationTokenRequestCodec,
+} from './describe-delegation-token-request.ts';
+import {
+  type DescribeDelegationTokenResponse,
+  DescribeDelegationTokenResponseCodec,
+} from './describe-delegation-token-response.ts';
+import {
   type ShareGroupHeartbeatRequest,
   ShareGroupHeartbeatRequestCodec,
 } from './share-group-heartbeat-request.ts';
@@ -695,6 +727,42 @@ export const AlterUserScramCredentialsApi: ApiMessages<
   key: 51,
   request: AlterUserScramCredentialsRequestCodec,
   response: AlterUserScramCredentialsResponseCodec,
+};
+
+export const CreateDelegationTokenApi: ApiMessages<
+  CreateDelegationTokenRequest,
+  CreateDelegationTokenResponse
+> = {
+  key: 38,
+  request: CreateDelegationTokenRequestCodec,
+  response: CreateDelegationTokenResponseCodec,
+};
+
+export const RenewDelegationTokenApi: ApiMessages<
+  RenewDelegationTokenRequest,
+  RenewDelegationTokenResponse
+> = {
+  key: 39,
+  request: RenewDelegationTokenRequestCodec,
+  response: RenewDelegationTokenResponseCodec,
+};
+
+export const ExpireDelegationTokenApi: ApiMessages<
+  ExpireDelegationTokenRequest,
+  ExpireDelegationTokenResponse
+> = {
+  key: 40,
+  request: ExpireDelegationTokenRequestCodec,
+  response: ExpireDelegationTokenResponseCodec,
+};
+
+export const DescribeDelegationTokenApi: ApiMessages<
+  DescribeDelegationTokenRequest,
+  DescribeDelegationTokenResponse
+> = {
+  key: 41,
+  request: DescribeDelegationTokenRequestCodec,
+  response: DescribeDelegationTokenResponseCodec,
 };
 
 export const ShareGroupHeartbeatApi: ApiMessages<
