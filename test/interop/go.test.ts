@@ -1,3 +1,4 @@
+import { expect } from 'vitest';
 import { FRANZ_GO, KAFKA_GO } from './clients.ts';
 import { itWritesAfterPurging } from './reused-sequences.ts';
 import { passes } from './suite.ts';
@@ -8,5 +9,9 @@ passes(FRANZ_GO, [
     run: itWritesAfterPurging(200, 100),
   },
   { what: 'reuses those of a whole batch, and loses nothing', run: itWritesAfterPurging(1, 1) },
+  {
+    what: 'takes a broker for a recent Kafka',
+    run: async ({ program }) => expect(await program.ask('guessVersion', {})).toBe('at least v3.9'),
+  },
 ]);
 passes(KAFKA_GO);

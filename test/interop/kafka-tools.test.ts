@@ -244,7 +244,10 @@ const TOOLS: readonly Tool[] = [
   {
     tool: 'FeatureCommand',
     args: `${server} describe`,
-    prints: [/group.version\s.*FinalizedVersionLevel: 1/],
+    prints: [
+      /group.version\s.*FinalizedVersionLevel: 1/,
+      /metadata.version\s.*FinalizedVersionLevel: 4\.2-IV0/,
+    ],
   },
   { tool: 'ClusterTool', args: `cluster-id ${server}`, prints: ['Cluster ID: '] },
   { tool: 'ClusterTool', args: `list-endpoints ${server}`, prints: [/127\.0\.0\.1/] },

@@ -72,6 +72,8 @@ interface Actions {
   readonly produce: [Produce, readonly number[] | null];
   /** Only franz-go: its producers forget the topic, and their sequence numbers for it. */
   readonly purgeTopic: [OfTopic, null];
+  /** Only franz-go: the version of Kafka that it concludes from a broker's APIs. */
+  readonly guessVersion: [object, string];
   /** Only KafkaJS: one idempotent `send` for all partitions, in the open transaction of `id` if that is given. */
   readonly sendTogether: [Pick<Produce, 'topic' | 'records'> & Partial<OfTransaction>, null];
   /** Reads from the beginning of the partition, seeks to the offset, and returns the next committed records. */

@@ -2,6 +2,7 @@
  * Authorizes clients' requests and passes them to the group coordinators. `group-rules.ts` has the
  * permissions that each request needs. Failures are reported as ApiErrors.
  */
+import { ApiError } from '@relevo/base/errors';
 import type {
   Caller as Client,
   FetchOffsets,
@@ -70,11 +71,17 @@ export class GroupService {
 
   /**
    * Fetches committed offsets from this broker's coordinator. Unlike with `callHere`, a topic for
-   * which the caller is not authorized does not fail the other topics.
+   * which the caller is not authorized does not fail the other topics. As in Kafka, a share
+   * group has no offsets, and no error: monitors ask about each group that is listed.
    */
   async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AllowedOffsets> {
     const rights = this.#rights(caller, 'fetchOffsets', request.group);
-    return fetchAllowed(request, rights, (allowed) => this.#here('fetchOffsets', allowed));
+    return fetchAllowed(request, rights, (allowed) =>
+      this.#here('fetchOffsets', allowed).catch((error: unknown) => {
+        if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return [];
+        throw error;
+      }),
+    );
   }
 
   /**

@@ -2,10 +2,10 @@ import { MalformedMessage } from './versioned.ts';
 
 /**
  * The limit on list items and tagged fields in a client's message. A few MiB can hold millions of
- * one-byte items, which would take seconds and all memory to decode. This many take about 0.1 s. A
- * request for 20,000 partitions needs 40,000, if each has its own topic.
+ * one-byte items, which would take seconds and all memory to decode. This many take about 0.15 s.
+ * They suffice to name the 100,000 partitions of the largest tested cluster, and its topics.
  */
-export const CLIENT_ITEMS_MAX = 100_000;
+export const CLIENT_ITEMS_MAX = 150_000;
 
 /**
  * The size limit of a response, not counting records. A small request can ask for everything that a broker

@@ -1,11 +1,13 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { SourceMoments } from '@relevo/mirrors/create-mirrors';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { Admin } from '@relevo/services/core/admin';
+import type { CreateInternal } from '@relevo/services/core/auto-topics';
 import type { BrokerSettings } from '@relevo/services/core/broker-settings';
 import type { Fetches } from '@relevo/services/core/fetches';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
@@ -23,6 +25,7 @@ export interface ApiDeps extends SecurityServices {
   readonly stateBudgets: StateBudgets;
   readonly clock: Clock;
   readonly timers: Timers;
+  readonly threadBudget: ThreadBudget;
   readonly random: Random;
   readonly logger: Logger;
   readonly config: NodeConfig;
@@ -31,6 +34,7 @@ export interface ApiDeps extends SecurityServices {
   readonly endpoints: Endpoints;
   readonly workarounds: Workarounds;
   readonly topics: Topics;
+  readonly createInternal: CreateInternal;
   readonly produces: Produces;
   readonly fetches: Fetches;
   readonly offsets: Offsets;

@@ -3,12 +3,13 @@ import { messageOf } from '@relevo/base/errors';
 import type { HostPort } from '@relevo/base/host-port';
 import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { ANONYMOUS } from '@relevo/base/ports';
-import type { Logger } from '@relevo/base/ports';
+import type { LogFields, Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ProducerOutlet } from '@relevo/services/core/producer-gate';
 import type { ClientLogin } from './client-login.ts';
-import { wireErrorOf } from './error-numbers.ts';
+import { nameOf } from './door-metrics.ts';
+import { shortened, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 
 /** Bytes reserved for the envelope when a request or response is forwarded to another broker. */
@@ -89,6 +90,13 @@ export interface KafkaCall {
   readonly onUrgent?: ((hurry: () => void) => void) | undefined;
 }
 
+/** Says in the log whose request it was. */
+export const logFieldsOf = (key: number, { caller }: KafkaCall): LogFields => ({
+  api: nameOf(key),
+  peer: caller.address,
+  clientId: shortened(caller.clientId),
+});
+
 /**
  * Sends the response to a request; pass undefined if the client wants none (acks=0). Byte strings
  * and records in the response must not change until `onSent` is called.
@@ -147,7 +155,8 @@ export function api<Request, Response>(
     try {
       return await handle(request, call);
     } catch (thrown) {
-      return definition.refuse(wireErrorOf(thrown, logger), request, call);
+      const error = wireErrorOf(thrown, logger, logFieldsOf(messages.key, call));
+      return definition.refuse(error, request, call);
     }
   };
   return apiWithCallback<Request, Response>({

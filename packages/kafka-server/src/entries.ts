@@ -9,6 +9,8 @@ import { api } from './api.ts';
 import type { KafkaApi, KafkaCall, Messages } from './api.ts';
 import { errorNumber, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
+import { inParts } from './in-parts.ts';
+import type { PartsDeps } from './in-parts.ts';
 import { codeForName } from './topic-names.ts';
 
 /** Limit for the entries, such as topics to create, in one request. */
@@ -68,6 +70,8 @@ export function entriesApi<Request, Response, Entry, Result>(
 }
 
 interface PartitionsApi<Request, Response, Found> extends Messages<Request, Response> {
+  /** Whether the request changes nothing, so that a large one may be handled in parts. Default: false. */
+  readonly onlyReads?: boolean;
   /** Calls the service, and returns one outcome per partition, in the order of the request. */
   readonly ask: (request: Request, call: KafkaCall) => Promise<readonly (Found | ReadRefusal)[]>;
   /** Builds the response. Each call of `next` returns the outcome for the next partition. */
@@ -78,15 +82,31 @@ interface PartitionsApi<Request, Response, Found> extends Messages<Request, Resp
   ) => Response;
 }
 
+interface WithPartitions {
+  readonly topics: readonly { readonly partitions: readonly unknown[] }[];
+}
+
 /** Defines an API whose request lists partitions by topic name, and gets one outcome for each. */
-export const partitionsApi = <Request, Response, Found extends { readonly kind: string }>(
-  deps: EntriesDeps,
-  { ask, responseOf, ...messages }: PartitionsApi<Request, Response, Found>,
+export const partitionsApi = <
+  Request extends WithPartitions,
+  Response,
+  Found extends { readonly kind: string },
+>(
+  deps: EntriesDeps & PartsDeps,
+  { ask, responseOf, onlyReads = false, ...messages }: PartitionsApi<Request, Response, Found>,
 ): KafkaApi =>
   api<Request, Response>(deps, {
     ...messages,
     handle: async (request, call) => {
-      const outcomes = (await ask(request, call)).values();
+      const asked = onlyReads
+        ? inParts(deps, request.topics, {
+            key: messages.key,
+            caller: call.caller,
+            sizeOf: ({ partitions }) => 1 + partitions.length,
+            handle: (topics) => ask({ ...request, topics }, call),
+          })
+        : ask(request, call);
+      const outcomes = (await asked).values();
       const next = (): Found | WireError => {
         const outcome = defined(outcomes.next().value, 'an outcome');
         if (!isRefused(outcome)) return outcome;

@@ -1,7 +1,8 @@
 /** Error codes as clients of the Kafka protocol know them. */
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
+import type { LogFields, Logger } from '@relevo/base/ports';
+import { LimitError } from '@relevo/services/core/request-limits';
 
 /**
  * Maps error codes that Kafka lacks, or never sends to clients, to Kafka errors that make clients
@@ -33,9 +34,15 @@ const MESSAGE_CHARACTERS_MAX = 1000;
 export const shortened = (text: string): string =>
   text.length > MESSAGE_CHARACTERS_MAX ? `${text.slice(0, MESSAGE_CHARACTERS_MAX)} …` : text;
 
-/** Converts a thrown value to an error for the client. The broker's own faults are logged. */
-export function wireErrorOf(thrown: unknown, logger: Logger): WireError {
+/**
+ * Converts a thrown value to an error for the client. The broker's own faults are logged. So are
+ * refusals at a limit, with `request`: most responses have no room for the reason, and tools drop it.
+ */
+export function wireErrorOf(thrown: unknown, logger: Logger, request?: LogFields): WireError {
   if (thrown instanceof ApiError) {
+    if (thrown instanceof LimitError || thrown.cause instanceof LimitError) {
+      logger.warn('a Kafka request was refused at a limit', { ...request, reason: thrown.message });
+    }
     return { errorCode: errorNumber(thrown.code), errorMessage: shortened(thrown.message) };
   }
   const error = thrown instanceof Error ? (thrown.stack ?? thrown.message) : messageOf(thrown);

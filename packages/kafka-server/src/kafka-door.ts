@@ -1,7 +1,6 @@
 /** The broker component that serves the Kafka protocol. It connects the listeners to the API handlers. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { GroupServices } from '@relevo/groups/create-group-services';
 import type { Component } from '@relevo/node/component';
 import { usesDialedHost } from '@relevo/node/config/kafka-config';
@@ -47,6 +46,7 @@ import { alterReplicaLogDirs } from './apis/34-alter-replica-log-dirs.ts';
 import { describeLogDirs } from './apis/35-describe-log-dirs.ts';
 import { saslAuthenticate } from './apis/36-sasl-authenticate.ts';
 import { createPartitions } from './apis/37-create-partitions.ts';
+import { delegationTokens } from './apis/38-41-delegation-tokens.ts';
 import { deleteGroups } from './apis/42-delete-groups.ts';
 import { electLeaders } from './apis/43-elect-leaders.ts';
 import { incrementalAlterConfigs } from './apis/44-incremental-alter-configs.ts';
@@ -93,7 +93,6 @@ export interface KafkaDoorDeps
     GroupServices,
     TransactionServices {
   readonly memory: Memory;
-  readonly threadBudget: ThreadBudget;
   readonly fetchBudget: FetchBudget;
   readonly cryptography: Cryptography;
   readonly metrics: Metrics;
@@ -220,6 +219,7 @@ function apisOf(
       alterClientQuotas(parts),
       describeUserScramCredentials(parts),
       alterUserScramCredentials(parts),
+      ...delegationTokens(),
       mirrorSource(parts),
     ].map((api) => [api.key, api]),
   );

@@ -640,6 +640,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
     brokerCalls,
     queues,
     shareSessions,
+    createInternal: (name) => built.records.internalTopics.coordinators.get(name)?.create(),
     sourceMoments: built.mirrors.sourceMoments,
     routing: new Routing(nodeId, { ...env, access, topics, groups }),
   });

@@ -59,7 +59,8 @@ async function connect(
     address: `${hostOf(broker)}:9092`,
     clientId: 'test',
     requestTimeoutMs: 10_000,
-    choose: (key, _, max) => versions[key] ?? max,
+    // Producers send AddPartitionsToTxn up to version 3.
+    choose: (key, _, max) => versions[key] ?? (key === AddPartitionsToTxnApi.key ? 3 : max),
     onWrong: (error) => it.world.fail(error),
   });
   return {

@@ -33,6 +33,7 @@ const NOT_AVAILABLE_FROM = 5;
 export const listOffsets = (deps: ApiDeps): KafkaApi =>
   partitionsApi(deps, {
     ...ListOffsetsApi,
+    onlyReads: true,
     ask: ({ topics, isolationLevel }, { caller, version }) => {
       const queries = topics.flatMap(({ name, partitions }) =>
         partitions.map((one): OffsetQuery & TopicRef => {

@@ -12,6 +12,7 @@ import {
   metadataResponseTopic,
 } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
+import type { CreateInternal } from '@relevo/services/core/auto-topics';
 import { checkCount } from '@relevo/services/core/request-limits';
 import { SharedAnswers } from '@relevo/services/core/shared-answers';
 import type { Metadata, WantedTopic } from '@relevo/services/core/topics';
@@ -24,10 +25,14 @@ import { partitionViews } from '../partition-view.ts';
 
 /** The version from which clients say whether missing topics may be created. */
 const ASKS_TO_CREATE_FROM = 4;
+/** Kafka creates these like any missing topic. Burrow, which reads the first, relies on that. */
+const INTERNAL_TOPICS: ReadonlySet<string> = new Set(['__consumer_offsets', '__transaction_state']);
 
 export function metadata(deps: ApiDeps): KafkaApi {
   const shared = new SharedAnswers<MetadataResponse>();
   const codec = MetadataApi.response;
+  const createInternal: CreateInternal = (name) =>
+    INTERNAL_TOPICS.has(name) ? deps.createInternal(name) : undefined;
   return api(deps, {
     ...MetadataApi,
     response: {
@@ -48,7 +53,8 @@ export function metadata(deps: ApiDeps): KafkaApi {
       // In version 0 an empty list asks for all topics.
       const isAll = asked === null || (version === 0 && asked.length === 0);
       const create = version < ASKS_TO_CREATE_FROM || request.allowAutoTopicCreation;
-      const found = await deps.topics.describe(caller, isAll ? undefined : asked, { create });
+      const options = { create, createInternal };
+      const found = await deps.topics.describe(caller, isAll ? undefined : asked, options);
       const build = (): MetadataResponse => responseOf(found, request, call, deps);
       if (request.includeTopicAuthorizedOperations || request.includeClusterAuthorizedOperations)
         return build();

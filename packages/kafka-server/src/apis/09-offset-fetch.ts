@@ -24,11 +24,13 @@ import type {
 } from '@relevo/kafka-protocol/gen/offset-fetch-response';
 import { MIRROR_CLIENT_ID } from '@relevo/kafka-protocol/mirror-source-api';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { api, logFieldsOf } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { errorNumber, wireErrorOf } from '../error-numbers.ts';
 import { groupsFor, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
+import { inParts } from '../in-parts.ts';
+import type { PartsDeps } from '../in-parts.ts';
 import { joined } from '../joined.ts';
 
 /** The first OffsetFetch version with an error for the whole group, not only per partition. */
@@ -38,15 +40,19 @@ const WITH_GROUPS = 8;
 /** From this version on, topics have ids instead of names. */
 const WITH_TOPIC_IDS = 10;
 
-export const offsetFetch = (deps: GroupApiDeps): KafkaApi =>
+export const offsetFetch = (deps: GroupApiDeps & PartsDeps): KafkaApi =>
   api(deps, {
     ...OffsetFetchApi,
     handle: async (request, call) => {
       const groups = groupsOf(request, call.version);
-      checkCount('partitions', groups.reduce(countEntries, 0));
-      const found = await Promise.all(
-        withoutRepeats(groups).map((group) => fetchGroup(deps, group, call, request)),
-      );
+      checkCount('groups', groups.length);
+      const found = await inParts(deps, withoutRepeats(groups), {
+        key: OffsetFetchApi.key,
+        caller: call.caller,
+        sizeOf: ({ topics }) => (topics ?? []).reduce((sum, topic) => sum + sizeOf(topic), 1),
+        handle: (part) =>
+          Promise.all(part.map((group) => fetchInParts(deps, group, call, request))),
+      });
       return responseOf(found, call.version);
     },
     refuse: ({ errorCode }, request, call) => {
@@ -109,11 +115,31 @@ const responseOf = (
   return offsetFetchResponse({ topics, errorCode });
 };
 
-const countEntries = (sum: number, { topics }: OffsetFetchRequestGroup): number =>
-  (topics ?? []).reduce(
-    (count, { partitionIndexes }) => count + 1 + partitionIndexes.length,
-    sum + 1,
+const sizeOf = ({ partitionIndexes }: OffsetFetchRequestTopics): number =>
+  1 + partitionIndexes.length;
+
+/** If one part fails for the whole group, that is the answer: the others would look complete. */
+async function fetchInParts(
+  deps: GroupApiDeps & PartsDeps,
+  group: OffsetFetchRequestGroup,
+  call: KafkaCall,
+  request: OffsetFetchRequest,
+): Promise<OffsetFetchResponseGroup> {
+  if (group.topics === null) return fetchGroup(deps, group, call, request);
+  const parts = await inParts(deps, group.topics, {
+    key: OffsetFetchApi.key,
+    caller: call.caller,
+    sizeOf,
+    handle: async (topics) => [await fetchGroup(deps, { ...group, topics }, call, request)],
+  });
+  return (
+    parts.find(({ errorCode }) => errorCode !== 0) ??
+    offsetFetchResponseGroup({
+      groupId: group.groupId,
+      topics: parts.flatMap(({ topics }) => topics),
+    })
   );
+}
 
 async function fetchGroup(
   deps: GroupApiDeps,
@@ -170,7 +196,8 @@ async function fetchGroup(
       }),
     });
   } catch (thrown) {
-    return refused(deps, group, wireErrorOf(thrown, deps.logger).errorCode, call);
+    const { errorCode } = wireErrorOf(thrown, deps.logger, logFieldsOf(OffsetFetchApi.key, call));
+    return refused(deps, group, errorCode, call);
   }
 }
 

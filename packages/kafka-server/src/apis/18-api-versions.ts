@@ -21,7 +21,8 @@ import type { Workarounds } from '../workarounds.ts';
 
 /**
  * The Kafka feature flags that ApiVersions reports. Each is reported as enabled (finalized) at its
- * `level` if the cluster's `metadata.version` is at least its `from`.
+ * `level` if the cluster's `metadata.version` is at least its `from`. One that `isFixed`
+ * has no lower level.
  */
 const FEATURES = [
   // Enables the consumer group protocol of KIP-848.
@@ -31,6 +32,9 @@ const FEATURES = [
   { name: 'transaction.version', level: 2, from: TRANSACTIONS_LEVEL },
   // Enables share groups (KIP-932).
   { name: 'share.version', level: 1, from: SHARE_GROUPS_LEVEL },
+  // Tools such as Kafbat UI take this for the version of Kafka. It is on Kafka's scale, not on that
+  // of Relevo's own `metadata.version`: 28 is 4.2-IV0, with share groups. 29 adds streams groups.
+  { name: 'metadata.version', level: 28, from: SHARE_GROUPS_LEVEL, isFixed: true },
 ];
 
 /** The first ApiVersions version in which clients send their software's name and version. */
@@ -75,8 +79,12 @@ export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
       const minVersion = deps.workarounds.featureLevelMin(call);
       return apiVersionsResponse({
         apiKeys: announced(deps.apis(), call.caller.clientId),
-        supportedFeatures: FEATURES.map(({ name, level }) =>
-          supportedFeatureKey({ name, minVersion, maxVersion: level }),
+        supportedFeatures: FEATURES.map(({ name, level, isFixed = false }) =>
+          supportedFeatureKey({
+            name,
+            minVersion: isFixed ? level : minVersion,
+            maxVersion: level,
+          }),
         ),
         // This epoch must rise when features change, because clients trust the highest one they
         // see.

@@ -11,6 +11,7 @@ import { partitionsApi } from '../entries.ts';
 export const offsetForLeaderEpoch = (deps: ApiDeps): KafkaApi =>
   partitionsApi(deps, {
     ...OffsetForLeaderEpochApi,
+    onlyReads: true,
     ask: ({ topics }, { caller }) => {
       const queries = topics.flatMap(({ topic, partitions }) =>
         partitions.map(({ partition, currentLeaderEpoch, leaderEpoch }) => ({

@@ -1,58 +1,107 @@
-/** AddPartitionsToTxn: a producer with transaction.version 1 names partitions before it writes to them. */
-import type { AddPartitionsToTxnRequest } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-request';
+/**
+ * AddPartitionsToTxn: a producer with transaction.version 1 names partitions before it writes to
+ * them. From version 4 on, a request has several transactions. Kafka's brokers send those to each
+ * other, but clients that guess a broker's version expect them to be announced.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { addPartitionsToTxnTransaction } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-request';
+import type {
+  AddPartitionsToTxnRequest,
+  AddPartitionsToTxnTransaction,
+} from '@relevo/kafka-protocol/gen/add-partitions-to-txn-request';
 import { addPartitionsToTxnResponse } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-response';
-import type { AddPartitionsToTxnResponse } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-response';
+import type {
+  AddPartitionsToTxnResponse,
+  AddPartitionsToTxnResult,
+} from '@relevo/kafka-protocol/gen/add-partitions-to-txn-response';
 import { AddPartitionsToTxnApi } from '@relevo/kafka-protocol/gen/apis';
+import { checkCount } from '@relevo/services/core/request-limits';
 import { api } from '../api.ts';
-import type { KafkaApi } from '../api.ts';
+import type { KafkaApi, KafkaCall } from '../api.ts';
+import { handleEntries } from '../entries.ts';
 import { errorNumber } from '../error-numbers.ts';
+import type { WireError } from '../error-numbers.ts';
 import { coordinatorError, reachOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
-/** The highest version announced. Later versions are for calls between Kafka's brokers. */
-const VERSION_MAX = 3;
+const BATCHED_FROM = 4;
 const KNOWN_FROM = { fenced: 2, abortable: 5 };
 
 export const addPartitionsToTxn = (deps: TransactionApiDeps): KafkaApi =>
   api(deps, {
     ...AddPartitionsToTxnApi,
-    announced: [0, VERSION_MAX],
     handle: async (request, call) => {
-      const claim = {
-        transactionalId: request.v3AndBelowTransactionalId,
-        producerId: request.v3AndBelowProducerId,
-        producerEpoch: request.v3AndBelowProducerEpoch,
-      };
-      const topics = request.v3AndBelowTopics.map(({ name, partitions }) => ({
-        topic: name,
-        partitions,
-      }));
-      const codes = await deps.transactions.addPartitions(
-        call.caller,
-        claim,
-        topics,
-        reachOf(call),
-      );
-      let next = 0;
-      return responseOf(request, () => errorNumber(codes[next++] ?? 'NONE'));
+      const { version } = call;
+      if (version < BATCHED_FROM)
+        return responseOf([await add(deps, onlyOneIn(request), call)], version);
+      const topics = request.transactions.flatMap((transaction) => transaction.topics);
+      checkCount('partitions', topics.flatMap(({ partitions }) => partitions).length);
+      const results = await handleEntries(deps, request.transactions, {
+        handle: (transaction) => add(deps, transaction, call),
+        refuse: (error, transaction) => refused(error, transaction, version),
+      });
+      return responseOf(results, version);
     },
     refuse: (error, request, { version }) => {
-      const errorCode = coordinatorError(error, version, KNOWN_FROM);
-      return { ...responseOf(request, () => errorCode), errorCode };
+      const all = version < BATCHED_FROM ? [onlyOneIn(request)] : request.transactions;
+      return responseOf(
+        all.map((transaction) => refused(error, transaction, version)),
+        version,
+      );
     },
   });
 
-/** Builds the response. `nextError` is called for each partition, in the order of the request. */
-const responseOf = (
-  { v3AndBelowTopics }: AddPartitionsToTxnRequest,
-  nextError: () => number,
-): AddPartitionsToTxnResponse =>
-  addPartitionsToTxnResponse({
-    resultsByTopicV3AndBelow: v3AndBelowTopics.map(({ name, partitions }) => ({
-      name,
-      resultsByPartition: partitions.map((partitionIndex) => ({
-        partitionIndex,
-        partitionErrorCode: nextError(),
-      })),
-    })),
+const onlyOneIn = (request: AddPartitionsToTxnRequest): AddPartitionsToTxnTransaction =>
+  addPartitionsToTxnTransaction({
+    transactionalId: request.v3AndBelowTransactionalId,
+    producerId: request.v3AndBelowProducerId,
+    producerEpoch: request.v3AndBelowProducerEpoch,
+    topics: request.v3AndBelowTopics,
   });
+
+const responseOf = (
+  results: readonly AddPartitionsToTxnResult[],
+  version: number,
+): AddPartitionsToTxnResponse =>
+  addPartitionsToTxnResponse(
+    version < BATCHED_FROM
+      ? { resultsByTopicV3AndBelow: results.flatMap(({ topicResults }) => topicResults) }
+      : { resultsByTransaction: results },
+  );
+
+async function add(
+  { transactions }: TransactionApiDeps,
+  transaction: AddPartitionsToTxnTransaction,
+  call: KafkaCall,
+): Promise<AddPartitionsToTxnResult> {
+  const { verifyOnly, topics, ...claim } = transaction;
+  if (verifyOnly) throw new ApiError('INVALID_REQUEST', "only Kafka's brokers verify transactions");
+  const named = topics.map(({ name, partitions }) => ({ topic: name, partitions }));
+  const codes = await transactions.addPartitions(call.caller, claim, named, reachOf(call));
+  let next = 0;
+  return resultOf(transaction, () => errorNumber(codes[next++] ?? 'NONE'));
+}
+
+function refused(
+  error: WireError,
+  transaction: AddPartitionsToTxnTransaction,
+  version: number,
+): AddPartitionsToTxnResult {
+  const errorCode = coordinatorError(error, version, KNOWN_FROM);
+  return resultOf(transaction, () => errorCode);
+}
+
+/** `nextError` is called for each partition, in the order of the request. */
+const resultOf = (
+  { transactionalId, topics }: AddPartitionsToTxnTransaction,
+  nextError: () => number,
+): AddPartitionsToTxnResult => ({
+  transactionalId,
+  topicResults: topics.map(({ name, partitions }) => ({
+    name,
+    resultsByPartition: partitions.map((partitionIndex) => ({
+      partitionIndex,
+      partitionErrorCode: nextError(),
+    })),
+  })),
+});

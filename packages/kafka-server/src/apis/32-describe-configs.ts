@@ -1,39 +1,75 @@
 /** DescribeConfigs: the settings of topics, of this broker, and of groups. */
 import { ApiError } from '@relevo/base/errors';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
-import type { DescribeConfigsResource } from '@relevo/kafka-protocol/gen/describe-configs-request';
+import type {
+  DescribeConfigsRequest,
+  DescribeConfigsResource,
+} from '@relevo/kafka-protocol/gen/describe-configs-request';
 import {
   describeConfigsResponse,
   describeConfigsResult,
 } from '@relevo/kafka-protocol/gen/describe-configs-response';
+import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { Caller } from '@relevo/services/core/caller';
+import { checkCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
+import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { brokerEntries, brokerNamed, clusterEntries, loggerEntry } from '../broker-settings.ts';
 import { RESOURCE, SOURCE, TYPE, groupEntry, topicEntry } from '../config-entries.ts';
 import type { ConfigEntry } from '../config-entries.ts';
 import { resourceKey } from '../config-resources.ts';
-import { entriesApi } from '../entries.ts';
+import { handleEntries } from '../entries.ts';
+import type { WireError } from '../error-numbers.ts';
+import { inParts } from '../in-parts.ts';
+
+/** About how many settings a topic has. Each costs as much as a partition does elsewhere. */
+const TOPIC_SETTINGS = 50;
+/** The limit for resources other than topics. A broker has several times as many settings. */
+const OTHERS_MAX = 5_000;
 
 export const describeConfigs = (deps: ApiDeps): KafkaApi =>
-  entriesApi(deps, {
+  api(deps, {
     ...DescribeConfigsApi,
-    entriesOf: ({ resources }) => resources,
-    handle: async (caller, resource, { includeSynonyms, includeDocumentation }) => {
-      const { resourceType, resourceName, configurationKeys: names } = resource;
-      const configs = (await entriesOf(deps, caller, resource))
-        .filter(({ name }) => names === null || names.length === 0 || names.includes(name))
-        .map((entry) => ({
-          ...entry,
-          synonyms: includeSynonyms ? entry.synonyms : [],
-          documentation: includeDocumentation ? entry.documentation : null,
-        }));
-      return describeConfigsResult({ resourceType, resourceName, configs });
+    handle: async (request, { caller }) => {
+      const { resources } = request;
+      const others = resources.filter(({ resourceType }) => resourceType !== RESOURCE.topic);
+      checkCount('resources', resources.length);
+      checkCount('brokers and groups', others.length, OTHERS_MAX);
+      const handle = (resource: DescribeConfigsResource): Promise<DescribeConfigsResult> =>
+        describe(deps, caller, resource, request);
+      const results = await inParts(deps, resources, {
+        key: DescribeConfigsApi.key,
+        caller,
+        sizeOf: () => TOPIC_SETTINGS,
+        handle: (part) => handleEntries(deps, part, { handle, refuse }),
+      });
+      return describeConfigsResponse({ results });
     },
-    refuse: (error, resource) => describeConfigsResult({ ...resource, ...error }),
-    responseOf: (results) => describeConfigsResponse({ results }),
+    refuse: (error, { resources }) =>
+      describeConfigsResponse({ results: resources.map((resource) => refuse(error, resource)) }),
   });
+
+const refuse = (error: WireError, resource: DescribeConfigsResource): DescribeConfigsResult =>
+  describeConfigsResult({ ...resource, ...error });
+
+async function describe(
+  deps: ApiDeps,
+  caller: Caller,
+  resource: DescribeConfigsResource,
+  { includeSynonyms, includeDocumentation }: DescribeConfigsRequest,
+): Promise<DescribeConfigsResult> {
+  const { resourceType, resourceName, configurationKeys: names } = resource;
+  const configs = (await entriesOf(deps, caller, resource))
+    .filter(({ name }) => names === null || names.length === 0 || names.includes(name))
+    .map((entry) => ({
+      ...entry,
+      synonyms: includeSynonyms ? entry.synonyms : [],
+      documentation: includeDocumentation ? entry.documentation : null,
+    }));
+  return describeConfigsResult({ resourceType, resourceName, configs });
+}
 
 async function entriesOf(
   { admin, brokerSettings, queues, config, settings }: ApiDeps,

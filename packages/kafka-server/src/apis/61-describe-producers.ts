@@ -8,31 +8,31 @@ import {
   producerState,
   topicResponse,
 } from '@relevo/kafka-protocol/gen/describe-producers-response';
-import type { PartitionResponse } from '@relevo/kafka-protocol/gen/describe-producers-response';
+import type {
+  PartitionResponse,
+  TopicResponse,
+} from '@relevo/kafka-protocol/gen/describe-producers-response';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
+import { inParts } from '../in-parts.ts';
 import { joined } from '../joined.ts';
 import { codeForName } from '../topic-names.ts';
 
 export const describeProducers = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     ...DescribeProducersApi,
-    handle: ({ topics }, { caller }) => {
-      checkCount('partitions', topics.flatMap(({ partitionIndexes }) => partitionIndexes).length);
-      return describeProducersResponse({
-        topics: topicsOnce(topics).map(({ name, partitionIndexes }) =>
-          topicResponse({
-            name,
-            partitions: partitionIndexes.map((partition) =>
-              describe(deps, caller, name, partition),
-            ),
-          }),
-        ),
+    handle: async (request, { caller }) => {
+      const topics = await inParts(deps, topicsOnce(request.topics), {
+        key: DescribeProducersApi.key,
+        caller,
+        sizeOf: ({ partitionIndexes }) => 1 + partitionIndexes.length,
+        handle: (part) => part.map((topic) => describeTopic(deps, caller, topic)),
       });
+      return describeProducersResponse({ topics });
     },
     refuse: ({ errorCode, errorMessage }, { topics }) =>
       describeProducersResponse({
@@ -55,6 +55,16 @@ const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
     ({ partitionIndexes }) => partitionIndexes,
     (topic, partitions) => ({ ...topic, partitionIndexes: [...new Set(partitions)] }),
   );
+
+function describeTopic(
+  deps: ApiDeps,
+  caller: Caller,
+  { name, partitionIndexes }: TopicRequest,
+): TopicResponse {
+  checkCount('partitions', partitionIndexes.length);
+  const partitions = partitionIndexes.map((partition) => describe(deps, caller, name, partition));
+  return topicResponse({ name, partitions });
+}
 
 function describe(
   { offsets, topics }: ApiDeps,

@@ -14,6 +14,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { Operation } from '@relevo/services/core/operations';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { Routed, Routing } from '@relevo/services/core/routing';
+import { logFieldsOf } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import { askAll } from './ask-all.ts';
@@ -58,7 +59,8 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
     call: KafkaCall,
     respond: Respond<Response>,
   ): void => {
-    const refusal = api.refuse?.(wireErrorOf(thrown, deps.logger), request, call);
+    const error = wireErrorOf(thrown, deps.logger, logFieldsOf(api.key, call));
+    const refusal = api.refuse?.(error, request, call);
     if (refusal === undefined) call.client.close();
     // The cast is safe: `api.refuse` returns this API's response type.
     respond(refusal as Response);

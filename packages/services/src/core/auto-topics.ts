@@ -19,6 +19,9 @@ export interface AutoTopicsDeps {
   readonly admin: Pick<Admin, 'checkCreates' | 'createTopic' | 'mayYetRegister' | 'untilImage'>;
 }
 
+/** Starts to create an internal topic with its own settings. Returns undefined for any other name. */
+export type CreateInternal = (name: string) => Promise<unknown> | undefined;
+
 export class AutoTopics {
   readonly #deps: AutoTopicsDeps;
   readonly #creating = new Map<string, Promise<void>>();
@@ -31,7 +34,7 @@ export class AutoTopics {
    * Creates the topic if it is missing. Resolves when this broker knows the topic. Rejects with an
    * ApiError: LEADER_NOT_AVAILABLE if a retry may help.
    */
-  async ensure(caller: Caller, name: string): Promise<void> {
+  async ensure(caller: Caller, name: string, createInternal?: CreateInternal): Promise<void> {
     if (this.#deps.image().topicsByName.has(name)) return;
     this.#deps.admin.checkCreates(caller, name);
     // If too few brokers are up for the replication factor, fail with a retriable error. Creating
@@ -46,16 +49,19 @@ export class AutoTopics {
       const message = `${CREATING_MAX} topics are being created, and "${name}" has to wait: retry shortly`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message);
     }
-    const creating = this.#create(caller, name).finally(() => this.#creating.delete(name));
+    const creating = this.#create(caller, name, createInternal).finally(() =>
+      this.#creating.delete(name),
+    );
     this.#creating.set(name, creating);
     return creating;
   }
 
-  async #create(caller: Caller, name: string): Promise<void> {
+  async #create(caller: Caller, name: string, createInternal?: CreateInternal): Promise<void> {
     const { admin } = this.#deps;
     const defaults = { partitions: -1, replicationFactor: -1, assignment: [], config: new Map() };
     try {
-      await admin.createTopic(caller, { name, ...defaults, validateOnly: false });
+      await (createInternal?.(name) ??
+        admin.createTopic(caller, { name, ...defaults, validateOnly: false }));
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       if (error.code !== 'TOPIC_ALREADY_EXISTS') throw refusalFor(name, error);

@@ -11,13 +11,16 @@ export const SETTINGS_MAX = 1_000;
 /** How many entries of a large request are handled per event-loop turn. */
 export const ENTRIES_PER_TURN = 500;
 
+/** A request has more entries than a limit allows. */
+export class LimitError extends ApiError {}
+
 /**
  * Throws INVALID_REQUEST if `count` exceeds `max`. `what` names the entries in the message, for
  * example `partitions`.
  */
 export function checkCount(what: string, count: number, max: number = ENTRIES_MAX): void {
   if (count <= max) return;
-  throw new ApiError(
+  throw new LimitError(
     'INVALID_REQUEST',
     `${count} ${what} in one request: at most ${max} are allowed; use several requests`,
   );

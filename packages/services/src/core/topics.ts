@@ -25,7 +25,7 @@ import type { TopicRef } from '@relevo/node/peers/calls/records';
 import type { PartitionAddress, ReadRefusal } from '@relevo/replicas/partition-io';
 import { refusalOf } from './access.ts';
 import type { Access } from './access.ts';
-import type { AutoTopics } from './auto-topics.ts';
+import type { AutoTopics, CreateInternal } from './auto-topics.ts';
 import type { Caller } from './caller.ts';
 import type { Operation } from './operations.ts';
 import { checkCount } from './request-limits.ts';
@@ -80,6 +80,12 @@ export interface Metadata extends MetadataStamp {
   readonly brokers: readonly Broker[];
   /** Each requested topic or its error, in the order of the request. */
   readonly topics: readonly (Topic | MissingTopic)[];
+}
+
+export interface DescribeOptions {
+  readonly create?: boolean;
+  /** Without it, `create` leaves internal topics out. */
+  readonly createInternal?: CreateInternal;
 }
 
 export interface TopicsDeps {
@@ -201,7 +207,7 @@ export class Topics {
   async describe(
     caller: Caller,
     wanted?: readonly WantedTopic[],
-    { create = false }: { readonly create?: boolean } = {},
+    { create = false, createInternal }: DescribeOptions = {},
   ): Promise<Metadata> {
     const { freshness } = this.#deps;
     const autoTopics = this.#deps.autoTopics?.();
@@ -217,7 +223,7 @@ export class Topics {
       const names = missing.filter((one) => typeof one === 'string');
       await Promise.all(
         names.map(async (name) =>
-          failures.set(name, await errorIn(autoTopics.ensure(caller, name))),
+          failures.set(name, await errorIn(autoTopics.ensure(caller, name, createInternal))),
         ),
       );
     }

@@ -37,6 +37,12 @@ func act(ctx context.Context, asked Request) (any, error) {
 	switch asked.Action {
 	case "produce":
 		return produce(ctx, asked)
+	case "guessVersion":
+		found, err := admin.ApiVersions(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return found.Sorted()[0].VersionGuess(), nil
 	case "purgeTopic":
 		for _, producer := range producers {
 			producer.PurgeTopicsFromClient(topic)
