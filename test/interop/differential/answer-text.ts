@@ -25,6 +25,8 @@ export interface View {
   readonly without?: readonly string[];
   /** Which items of lists are shown. Default: all. */
   readonly shows?: (item: Message, scene: Scene) => boolean;
+  /** Whether equal items of a list are shown once, after their number. Default: false. */
+  readonly isCounted?: boolean;
 }
 
 export function answerText(
@@ -48,7 +50,8 @@ export function answerText(
     const shown = (value as Message[]).filter(
       (each) => field.fields === undefined || (view.shows?.(each, scene) ?? true),
     );
-    const texts = shown.map((each) => item(field, each));
+    const all = shown.map((each) => item(field, each));
+    const texts = view.isCounted === true ? counted(all) : all;
     return `${field.name}=[${(ORDERED.test(field.name) ? texts : texts.toSorted()).join(' ')}]`;
   };
   const item = (field: Field, value: unknown): string => {
@@ -58,6 +61,12 @@ export function answerText(
   };
   if (response === undefined) return 'closes the connection';
   return struct(shapeOf(api, 'Response', version).fields, response) || 'ok';
+}
+
+function counted(texts: readonly string[]): string[] {
+  const counts = new Map<string, number>();
+  for (const text of texts) counts.set(text, (counts.get(text) ?? 0) + 1);
+  return [...counts].map(([text, count]) => `${count}×${text}`);
 }
 
 function plain(scene: Scene, { name, type }: Field, value: unknown): string {

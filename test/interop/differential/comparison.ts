@@ -1,12 +1,19 @@
 /** Holds Relevo's answers against those that were recorded from Kafka. */
+import { startCluster } from '@relevo/testing';
 import { expect } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { secureFiles } from '../../lib/secure-files.ts';
-import { ALLOWED_STOPS, DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
+import type { Visit } from './cases/survey.ts';
+import {
+  ALLOWED_STOPS,
+  DIFFERENCES,
+  SECURED_DIFFERENCES,
+  SURVEY_DIFFERENCES,
+} from './differences.ts';
 import type { Difference } from './differences.ts';
 import { harmsOf } from '../../lib/client-reactions.ts';
 import { readRecorded } from './recorded.ts';
-import { FAILED, answersOf } from './run.ts';
+import { FAILED, answersOf, answersOfSurvey } from './run.ts';
 import type { Case } from './variations.ts';
 
 function faultsOf(name: string, kafka: string, relevo: string): string[] {
@@ -43,6 +50,13 @@ export function compare(
   const harmful = different.flatMap(({ faults }) => faults);
   if (harmful.length > 0) expect.fail(harmful.join('\n'));
   return new Set(different.flatMap(({ rules }) => rules));
+}
+
+/** The same for a survey, with a new broker. */
+export async function compareSurvey(visits: readonly Visit[]): Promise<Set<Difference>> {
+  await using cluster = await startCluster({ brokers: 1 });
+  const answers = await answersOfSurvey(cluster.kafkaBootstrap[0] ?? '', visits);
+  return compare(answers, SURVEY_DIFFERENCES);
 }
 
 /** The same, with a broker of its own that is set up like `secured-kafka.properties`. */

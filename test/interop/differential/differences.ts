@@ -163,6 +163,18 @@ export const DIFFERENCES: readonly Difference[] = [
     /^Metadata v0 by name: topics.name=/,
     onlyKafkaRefuses,
   ]),
+  ...rows("One consumer group's timeouts", [
+    /^IncrementalAlterConfigs v1 librdkafka group/,
+    refusedWith(/INVALID_REQUEST/),
+  ]),
+  ...rows("A broker's `log.cleanup.policy`", [
+    /^IncrementalAlterConfigs v1 librdkafka broker/,
+    refusedWith(/INVALID_CONFIG/),
+  ]),
+  ...rows('AddPartitionsToTxn from version 4', [
+    /^AddPartitionsToTxn .*verifyOnly/,
+    refusedWith(/INVALID_REQUEST/),
+  ]),
   ...rows('Unclean elections', [
     /^ElectLeaders .*electionType=\+1/,
     refusedWith(/INVALID_REQUEST/),
@@ -209,6 +221,24 @@ export const SECURED_DIFFERENCES: readonly Difference[] = [
   ]),
 ];
 
+/** Those of `SURVEY`. */
+export const SURVEY_DIFFERENCES: readonly Difference[] = [
+  // Kafbat UI 1.5 knows the levels up to 29.
+  ...rows('The feature `metadata.version`', [
+    /^ApiVersions /,
+    (kafka, relevo) => kafka.replaceAll('Level=30', 'Level=28') === relevo,
+  ]),
+  ...rows('Fields beside an error', [
+    /an empty cluster: internal topics$/,
+    equalWithout(/isInternal=\w+/g),
+  ]),
+  ...rows(
+    'Descriptions',
+    [/^ListOffsets /, equalWithout(/(?<=offset=0) leaderEpoch=(0|-1)/g)],
+    [/^DescribeShareGroupOffsets .* the topic of /, equalWithout(/topicId=\S+/)],
+  ),
+];
+
 /**
  * The cases in which a client may give up or wait, although it would not with Kafka. Nothing excuses
  * a code that makes it lose or repeat records.
@@ -221,6 +251,7 @@ export const ALLOWED_STOPS: Readonly<Record<string, readonly RegExp[]>> = {
     /^(IncrementalAlterConfigs|CreateAcls|AlterClientQuotas|AlterUserScramCredentials) .*(=odd|salt=empty)$/,
     /^AlterShareGroupOffsets .*startOffset=(-|min)/,
     /^WriteTxnMarkers /,
+    /^IncrementalAlterConfigs v1 librdkafka/,
   ],
   'None of the clients sends this': [
     /^batches header (attributes=(64|128|-32768)|(producerId|producerEpoch|baseSequence)=-)/,
@@ -228,6 +259,7 @@ export const ALLOWED_STOPS: Readonly<Record<string, readonly RegExp[]>> = {
     /^batches (lz4: a wrong content|gzip: a reserved flag)/,
     /^Produce .*in a transaction: acks=1/,
     /^Fetch .*lastFetchedEpoch=max/,
+    /^AddPartitionsToTxn .*verifyOnly/,
     /^Share(Fetch|Acknowledge) .*(=twice|firstOffset=-1|groupId=empty|shareAcquireMode=.*|partitionIndex=\+1|memberId=2\d\d long)$/,
   ],
   'The user may not read the topic in Kafka either': [/^OffsetForLeaderEpoch .* as /],

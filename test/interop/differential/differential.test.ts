@@ -9,8 +9,9 @@ import { ALL_CASES, CASES } from './cases/all.ts';
 import { GROUPS } from './cases/groups.ts';
 import { FROZEN_CASES } from './cases/frozen.ts';
 import { VALUES } from './cases/settings.ts';
-import { compare } from './comparison.ts';
-import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
+import { SHORT_SURVEY } from './cases/survey.ts';
+import { compare, compareSurvey } from './comparison.ts';
+import { DIFFERENCES, SECURED_DIFFERENCES, SURVEY_DIFFERENCES } from './differences.ts';
 import { shapeOf, valuesOf } from './messages.ts';
 import { codesIn, notRetrying } from '../../lib/client-reactions.ts';
 import { readRecorded } from './recorded.ts';
@@ -49,7 +50,7 @@ test('the documented differences are those that the test allows', () => {
   const section = /^## Answers that differ$(.*?)^## /ms.exec(readFileSync(PAGE, 'utf8'))?.[1] ?? '';
   const rows = [...section.matchAll(/^\| (.*?) +\|/gm)].slice(2).map(([, first]) => first);
   expect(new Set(rows)).toEqual(
-    new Set([...DIFFERENCES, ...SECURED_DIFFERENCES].map(({ row }) => row)),
+    new Set([...DIFFERENCES, ...SECURED_DIFFERENCES, ...SURVEY_DIFFERENCES].map(({ row }) => row)),
   );
 });
 
@@ -62,6 +63,16 @@ test('Relevo answers as Kafka does, or the difference is documented', async () =
   const used = compare(new Map(answers), DIFFERENCES);
   expect(DIFFERENCES.filter((rule) => !used.has(rule))).toEqual([]);
 }, 300_000);
+
+test('the survey has each API that describes or lists', () => {
+  const surveyed = new Set(SHORT_SURVEY.flatMap(({ cases }) => cases).map(({ api }) => api));
+  const apis = new Set(ALL_CASES.map(({ api }) => api).filter((api) => /Describe|List/.test(api)));
+  expect([...apis].filter((api) => !surveyed.has(api))).toEqual([]);
+});
+
+test('a tool that asks about everything gets the answers of Kafka', async () => {
+  await compareSurvey(SHORT_SURVEY);
+});
 
 test.each([
   [

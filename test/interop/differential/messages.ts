@@ -49,7 +49,7 @@ function fieldsOf(schema: SchemaMessage, all: readonly SchemaField[], version: n
     });
 }
 
-/** Brokers announce no higher versions of these, although the schema has them. */
+/** The last versions that brokers announce, or that are meant for clients, where the schema has more. */
 const NEWEST: Readonly<Record<string, number>> = { InitProducerId: 5, AddPartitionsToTxn: 3 };
 
 export const versionsOf = (api: string): readonly number[] =>

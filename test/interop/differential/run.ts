@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
 import { ADMIN } from '../../lib/secure-files.ts';
+import type { Visit } from './cases/survey.ts';
 import { Scene } from './scene.ts';
 import type { Lane } from './scene.ts';
 import { createUser } from './users.ts';
@@ -66,6 +67,24 @@ export async function answersOf(
     laneOf('alone'),
     cases.filter(({ runsAlone, user }) => runsAlone === true && user === undefined),
   );
+  return answers;
+}
+
+/** The same for a survey, which needs a cluster that nobody has used. */
+export async function answersOfSurvey(
+  address: string,
+  visits: readonly Visit[],
+): Promise<Map<string, string>> {
+  const answers = new Map<string, string>();
+  for (const { name, prepare, cases } of visits) {
+    const lane: Lane = { address, name, topics: new Map() };
+    const scene = new Scene(lane, name);
+    await prepare(scene, lane);
+    for (const each of cases) {
+      answers.set(each.name, await each.run(scene).catch((error) => FAILED + messageOf(error)));
+    }
+    scene.disconnect();
+  }
   return answers;
 }
 

@@ -165,6 +165,10 @@ export class Scene {
     if (this.topic.startsWith(this.name)) {
       await this.send('DeleteTopics', { topics: [{ name: this.topic }], timeoutMs: TIMEOUT_MS });
     }
+    this.disconnect();
+  }
+
+  disconnect(): void {
     for (const connection of this.#connections.values()) connection.close();
   }
 }

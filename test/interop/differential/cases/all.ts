@@ -8,6 +8,7 @@ import { rightsCases } from './rights.ts';
 import { LOGINS, NEEDLESS_LOGINS, SECURITY } from './security.ts';
 import { SETTING_CASES } from './settings.ts';
 import { SHARES } from './shares.ts';
+import { SURVEY } from './survey.ts';
 import { TRANSACTIONS } from './transactions.ts';
 
 const BASES = [...CLUSTER, ...RECORDS, ...GROUPS, ...TRANSACTIONS, ...SHARES];
@@ -24,4 +25,8 @@ export const SECURED_CASES: readonly Case[] = [
   ...rightsCases([...BASES, ...SECURITY]),
 ];
 
-export const ALL_CASES: readonly Case[] = [...CASES, ...SECURED_CASES];
+export const ALL_CASES: readonly Case[] = [
+  ...CASES,
+  ...SECURED_CASES,
+  ...SURVEY.flatMap(({ cases }) => cases),
+];

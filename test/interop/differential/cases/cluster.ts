@@ -6,7 +6,7 @@ import { asked, isOwn } from '../variations.ts';
 import type { Base } from '../variations.ts';
 
 const timeoutMs = 30_000;
-const GROUP = 32;
+const [BROKER, GROUP] = [4, 32];
 const own = (scene: Scene): Promise<void> => scene.ownTopic();
 /** With so little time, the outcome is a race. After the others, Kafka's controller resigns, which disturbs other cases. */
 const DISTURBING = /timeoutMs=(0|-\d|min)|32767 long|configOperation=(-|m|\+)/;
@@ -194,6 +194,32 @@ export const CLUSTER: readonly Base[] = [
     also: { value: ['latest', 'EARLIEST', 'by_duration:PT1H', 'none'] },
     except: /resourceType|configOperation=(-|m)|32767/,
   },
+  // The admin test of librdkafka asks for these two.
+  ...Object.entries({
+    group: [GROUP, { name: 'consumer.session.timeout.ms', value: '50000' }],
+    broker: [BROKER, { name: 'log.cleanup.policy', value: 'compact', configOperation: 2 }],
+  } as const).map(([title, [resourceType, config]]): Base => ({
+    api: 'IncrementalAlterConfigs',
+    title: `librdkafka ${title}`,
+    versions: [1],
+    request: ({ group }) => ({
+      resources: [
+        { resourceType, resourceName: resourceType === GROUP ? group : '1', configs: [config] },
+      ],
+      validateOnly: true,
+    }),
+    except: /=/,
+  })),
+  ...['Create', 'Renew', 'Expire', 'Describe'].map((verb): Base => ({
+    api: `${verb}DelegationToken`,
+    request: () => ({}),
+    // Clients read only the error.
+    without: [
+      ...['principal', 'tokenRequesterPrincipal'].flatMap((of) => [`${of}Type`, `${of}Name`]),
+      ...['issue', 'expiry', 'max'].map((of) => `${of}TimestampMs`),
+    ],
+    except: /=/,
+  })),
   {
     api: 'ListConfigResources',
     request: () => ({ resourceTypes: [TOPIC] }),

@@ -66,7 +66,7 @@ const heartbeat = (scene: Scene): Message => ({
   topicPartitions: [{ topicId: scene.topicId, partitions: [0, 1] }],
 });
 
-async function consuming(scene: Scene): Promise<void> {
+export async function consuming(scene: Scene): Promise<void> {
   const until = (answer: Message): boolean => valuesOf(answer, 'partitions').length > 0;
   const answer = await scene.must('ConsumerGroupHeartbeat', firstHeartbeat(scene), { until });
   scene.memberId = String(answer['memberId']);
@@ -79,7 +79,8 @@ export const offsetsOf = ({ topic, topicId }: Scene): Message[] => [
 ];
 
 const commit = (scene: Scene): Message => ({ groupId: scene.group, topics: offsetsOf(scene) });
-const committed = (scene: Scene): Promise<Message> => scene.must('OffsetCommit', commit(scene));
+export const committed = (scene: Scene): Promise<Message> =>
+  scene.must('OffsetCommit', commit(scene));
 
 export const offsets = (scene: Scene): Promise<string> =>
   asked(
@@ -155,7 +156,7 @@ export const GROUPS: readonly Base[] = [
     versions: [5, 6],
     prepare: consuming,
     request: ({ group }) => ({ groups: [group] }),
-    except: /./,
+    except: /=/,
   },
   {
     api: 'ListGroups',
@@ -180,7 +181,7 @@ export const GROUPS: readonly Base[] = [
     prepare: stable,
     request: ({ group }) => ({ groupsNames: [group] }),
     effect: state,
-    except: /./,
+    except: /=/,
   },
   {
     api: 'OffsetCommit',
@@ -250,6 +251,6 @@ export const GROUPS: readonly Base[] = [
     versions: [1],
     prepare: stable,
     request: ({ group }) => ({ groupIds: [group] }),
-    except: /./,
+    except: /=/,
   },
 ];

@@ -16,7 +16,7 @@ const WITH_OPERATIONS = {
 const WITH_OLD_CLIENTS = new Set(['nobody', 'no-topic']);
 /** Other cases of their APIs need the same rights. */
 const REDUNDANT =
-  /^(JoinGroup (first|again)|IncrementalAlterConfigs (delete|append|subtract)|CreateTopics replicas|EndTxn empty|OffsetCommit c|AlterUserScramCredentials delete|\w+ (second page|cancel|in use|parts))/;
+  /^(JoinGroup (first|again)|IncrementalAlterConfigs (delete|append|subtract)|CreateTopics replicas|EndTxn empty|OffsetCommit c|AlterUserScramCredentials delete|\w+ (second page|cancel|in use|parts|batched|librdkafka))/;
 /** The answers must not tell a stranger whether a topic exists. */
 const ABOUT_TOPICS = [
   'Metadata',

@@ -18,7 +18,7 @@ const startAt = ({ group, topic }: Scene, startOffset: number): Message => ({
   ],
 });
 
-const created = (scene: Scene): Promise<Message> =>
+export const created = (scene: Scene): Promise<Message> =>
   scene.must('AlterShareGroupOffsets', startAt(scene, 0));
 
 const join = ({ group, topic }: Scene): Message => ({
@@ -29,7 +29,7 @@ const join = ({ group, topic }: Scene): Message => ({
 });
 const MEMBER = 'c2hhcmUtY29uc3VtZXItMQ';
 
-async function joined(scene: Scene): Promise<void> {
+export async function joined(scene: Scene): Promise<void> {
   await created(scene);
   const until = (answer: Message): boolean => valuesOf(answer, 'partitions').length > 0;
   const answer = await scene.must('ShareGroupHeartbeat', join(scene), { until });

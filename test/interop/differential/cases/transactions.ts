@@ -27,7 +27,7 @@ const addition = (scene: Scene): Message => ({
   v3AndBelowTopics: [{ name: scene.topic, partitions: [0] }],
 });
 
-async function begun(scene: Scene): Promise<void> {
+export async function begun(scene: Scene): Promise<void> {
   await initialized(scene);
   await scene.must('AddPartitionsToTxn', addition(scene));
 }
@@ -61,6 +61,17 @@ export const TRANSACTIONS: readonly Base[] = [
     also: { transactionTimeoutMs: [900_000, 900_001] },
   },
   { api: 'AddPartitionsToTxn', prepare: initialized, request: addition, effect: state },
+  {
+    api: 'AddPartitionsToTxn',
+    title: 'batched',
+    versions: [4, 5],
+    prepare: initialized,
+    request: (scene) => ({
+      transactions: [{ ...producer(scene), topics: [{ name: scene.topic, partitions: [0] }] }],
+    }),
+    effect: state,
+    except: /=(?!(other|flipped|\+1|\[max\])$)/,
+  },
   {
     api: 'AddOffsetsToTxn',
     prepare: initialized,
