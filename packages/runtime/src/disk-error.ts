@@ -1,3 +1,4 @@
+import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { DiskErrorCode } from '@relevo/base/ports';
 
@@ -12,11 +13,11 @@ const CODES: Readonly<Record<string, DiskErrorCode>> = {
   EROFS: 'DENIED',
 };
 
-/** Converts a Node.js error. The message says what was done to which path. */
+/** Converts a Node.js error. The message says what was done to which path, and why it failed. */
 export function diskErrorFrom(thrown: unknown, action: string, path: string): DiskError {
   // Avoid `instanceof Error`, which is false for Node's own errors when running under jest.
   const hasCode = typeof thrown === 'object' && thrown !== null && 'code' in thrown;
-  const errno = hasCode ? String(thrown.code) : 'unknown error';
-  const code = CODES[errno] ?? 'IO';
-  return new DiskError(code, path, `cannot ${action} ${path}: ${errno}`, { cause: thrown });
+  const why = hasCode ? String(thrown.code) : messageOf(thrown);
+  const code = CODES[why] ?? 'IO';
+  return new DiskError(code, path, `cannot ${action} ${path}: ${why}`, { cause: thrown });
 }

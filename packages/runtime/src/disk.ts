@@ -37,6 +37,7 @@ import type { DirectoryEntry, Disk, DiskFile, ReplaceOffLoop } from '@relevo/bas
 import { LOST_AND_FOUND } from './data-entries.ts';
 import { lockDirectory } from './directory-lock.ts';
 import { diskErrorFrom } from './disk-error.ts';
+import { syncAll, syncData } from './file-sync.ts';
 import { newBytes } from './memory.ts';
 import { SpaceFreer } from './space-freer.ts';
 
@@ -242,7 +243,7 @@ async function writeAndSync(path: string, bytes: Uint8Array): Promise<void> {
   const file = await open(path, 'w', 0o644);
   try {
     await file.writeFile(bytes);
-    await file.datasync();
+    await syncData(file);
   } finally {
     await file.close();
   }
@@ -332,7 +333,7 @@ export class NodeDisk implements Disk {
       await rename(from, to);
       const directory = await open(dirname(to), constants.O_RDONLY | constants.O_DIRECTORY);
       try {
-        await directory.sync();
+        await syncAll(directory);
       } finally {
         await directory.close();
       }

@@ -99,6 +99,12 @@ describe('NodeDisk: errors', () => {
     expect(error).toMatchObject({ code, path: '/p', message: `cannot write /p: ${errno}` });
   });
 
+  test('an error without a code keeps its cause', () => {
+    const cause = new Error('Method not implemented.');
+    const message = 'cannot replace /p: Method not implemented.';
+    expect(diskErrorFrom(cause, 'replace', '/p')).toMatchObject({ code: 'IO', message, cause });
+  });
+
   test('a full device says FULL', () => {
     const file = new NodeDisk().open('/dev/full', 'existing');
     expect(() => file.write(Uint8Array.of(1), 0)).toThrowError(

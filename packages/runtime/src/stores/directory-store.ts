@@ -10,6 +10,7 @@ import { dirname, join } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
+import { syncAll, syncData } from '../file-sync.ts';
 import { newBytes } from '../memory.ts';
 import { isKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
 import type { CallOptions, Operation } from './calls.ts';
@@ -44,7 +45,7 @@ export class DirectoryStore implements ObjectStore {
         await withFile(path, 'wx', async (file) => {
           const { bytesWritten } = await file.writev([...parts]);
           if (bytesWritten < lengthOf(parts)) throw new Error('the volume is full: make room');
-          await file.datasync();
+          await syncData(file);
         });
         signal.throwIfAborted();
         await moveFile(path, join(this.location, key));
@@ -198,7 +199,7 @@ async function moveFile(from: string, to: string): Promise<void> {
 /** Makes a folder's entries durable. Windows cannot sync a folder, but NTFS journals such changes itself. */
 async function syncFolder(path: string): Promise<void> {
   if (process.platform === 'win32') return;
-  await withFile(path, 'r', (folder) => folder.sync()).catch(unlessMissing);
+  await withFile(path, 'r', syncAll).catch(unlessMissing);
 }
 
 /** Returns an error's `code`. It avoids `instanceof Error`, which is false for Node's own errors under jest. */

@@ -1,9 +1,10 @@
 /** Files in a folder of this machine, or in one that all workers have mounted. */
 import { Buffer } from 'node:buffer';
-import { constants, existsSync } from 'node:fs';
-import { access, mkdir, open, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { constants, existsSync, fdatasync, fsync } from 'node:fs';
+import { access, mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { promisify } from 'node:util';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
@@ -27,6 +28,7 @@ export const create: ConnectorFactory<Sink> = (given, context) => {
   return fileSink(new LocalStore(resolve(context.directory, settings.path)), settings, context);
 };
 
+/** The file handles of Yarn's Plug'n'Play neither take streams nor sync, so this writes chunks, and syncs descriptors. */
 class LocalStore implements Store {
   readonly name: string;
 
@@ -37,8 +39,8 @@ class LocalStore implements Store {
   put(path: string, content: Bytes, signal: AbortSignal): Promise<void> {
     return this.#create(path, (file) =>
       withFile(file, 'wx', async (handle) => {
-        await writeFile(handle, content, { signal });
-        await handle.datasync();
+        for await (const chunk of content) await handle.writeFile(chunk, { signal });
+        await promisify(fdatasync)(handle.fd);
       }),
     );
   }
@@ -89,7 +91,7 @@ class LocalStore implements Store {
     if (process.platform === 'win32') return;
     const top = firstNew && firstNew.length <= this.name.length ? dirname(firstNew) : this.name;
     for (let below = file; below.length > top.length; below = dirname(below))
-      await withFile(dirname(below), 'r', (handle) => handle.sync());
+      await withFile(dirname(below), 'r', (handle) => promisify(fsync)(handle.fd));
   }
 }
 
