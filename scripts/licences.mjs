@@ -11,11 +11,14 @@ export const BUILD_TOOLS = ['esbuild', 'vite'];
 
 export const LICENCE_FILE = /^(licen[cs]e|notice)/i;
 
-/** Libraries whose notice is the comment at the top of a source file. */
-const NOTICES_IN_CODE = { '@bufbuild/protobuf': 'dist/esm/wire/varint.js' };
+/** Libraries with a notice that is only a comment in a source file. */
+const NOTICES_IN_CODE = {
+  '@bufbuild/protobuf': 'dist/esm/wire/varint.js',
+  pako: 'lib/zlib/adler32.js',
+};
 
-/** Libraries that contain compiled code of another project without its notice, which is in this folder. */
-const NOTICES_HERE = { '@bokuweb/zstd-wasm': 'zstd-licence.txt' };
+/** Libraries that contain compiled code of another project without its notice, which is in notices/. */
+const NOTICES_HERE = { '@bokuweb/zstd-wasm': 'zstd', hysnappy: 'snappy' };
 
 /** The licences of all libraries in a bundle, which require that their text comes with it. */
 export function licencesOf(inputs) {
@@ -33,21 +36,28 @@ export function licencesOf(inputs) {
   return `${[what, ...texts].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
 }
 
-/** A library's licence files. Without any, all else that it says about its licence and its author. */
-function noticesOf(home, { name, author, license }) {
+/** A library's licence files, and the texts that these lack. */
+function noticesOf(home, { name, author, license = '' }) {
   const read = (file) => readFileSync(join(home, file), 'utf8').trim();
   const files = readdirSync(home);
   const texts = files.filter((file) => LICENCE_FILE.test(file)).map(read);
-  if (texts.length > 0) return texts;
-  const readme = files.find((file) => /^readme/i.test(file));
-  return [
-    author && `By ${author.name ?? author}`,
-    license?.includes('Apache-2.0') && 'The text of Apache-2.0 is in the file LICENSE.',
-    name in NOTICES_IN_CODE && /^(?:\/\/.*\n)+/.exec(read(NOTICES_IN_CODE[name]))[0].trim(),
-    readme && /^#+ Licen[cs]e[^]*/im.exec(read(readme))?.[0],
-    name in NOTICES_HERE && readFileSync(join(import.meta.dirname, NOTICES_HERE[name]), 'utf8'),
-  ].filter(Boolean);
+  if (texts.length === 0) {
+    const readme = files.find((file) => /^readme/i.test(file));
+    texts.push(
+      author && `By ${author.name ?? author}`,
+      license.includes('Apache-2.0') && 'The text of Apache-2.0 is in the file LICENSE.',
+      readme && /^#+ Licen[cs]e[^]*/im.exec(read(readme))?.[0],
+    );
+  }
+  if (/\bMIT\b/.test(license) && !texts.join().includes('Permission is hereby granted'))
+    texts.push(`Copyright (c) ${author?.name ?? author ?? `the authors of ${name}`}`, kept('mit'));
+  if (name in NOTICES_IN_CODE)
+    texts.push(/^\/\/ (?:Copyright|\(C\)).*\n(?:\/\/.*\n)+/m.exec(read(NOTICES_IN_CODE[name]))[0]);
+  if (name in NOTICES_HERE) texts.push(kept(NOTICES_HERE[name]));
+  return texts.filter(Boolean).map((text) => text.trim());
 }
+
+const kept = (name) => readFileSync(join(import.meta.dirname, 'notices', `${name}.txt`), 'utf8');
 
 /**
  * The libraries in these folders and all that the folders depend on, according to the lock file.
