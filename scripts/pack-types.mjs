@@ -41,7 +41,10 @@ export function copyDeclarations({ packages, name, entry, target, published }) {
       });
     mkdirSync(dirname(file), { recursive: true });
     // TypeScript 6 and newer include no types of Node.js by themselves.
-    writeFileSync(file, `${usesNode ? '/// <reference types="node" />\n' : ''}${rewritten}`);
+    const types = usesNode ? '/// <reference types="node" />\n' : '';
+    // A project's target may be older than ES2022.
+    const lib = /\bErrorOptions\b/.test(text) ? '/// <reference lib="es2022.error" />\n' : '';
+    writeFileSync(file, `${types}${lib}${rewritten}`);
   };
   copy(`${name}/${entry}`);
   return [...outside];

@@ -27,9 +27,10 @@ import {
   unmapped,
   without,
 } from './bundle-options.mjs';
-import { LOADED_WHEN_WANTED, LOADER, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
+import { LOADER, NATIVE, libraryWithProtoFiles } from './bundle-outside.mjs';
 import { CONSOLE_LIBRARIES, copyConsole } from './console.mjs';
 import { licencesOf } from './licences.mjs';
+import { UNMOCKED_BUILTINS } from './pack-builtins.mjs';
 import { copyDeclarations, isBuiltin, packageOf } from './pack-types.mjs';
 
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
@@ -91,7 +92,7 @@ const PACKAGES = [
     folder: 'testing',
     description: 'Relevo clusters inside the process of a test, ready in a fraction of a second',
     readme: 'README.md',
-    loadedByName: [...NATIVE, ...LOADED_WHEN_WANTED],
+    loadedByName: [...NATIVE, 'cli-table3'],
     console: true,
     examples: true,
   },
@@ -103,7 +104,7 @@ const PACKAGES = [
     program: true,
     console: true,
     proto: true,
-    loadedByName: [...NATIVE, ...LOADED_WHEN_WANTED],
+    loadedByName: [...NATIVE, 'cli-table3'],
   },
 ];
 
@@ -134,6 +135,7 @@ async function create(one) {
     ? await createProgram(one, home, target)
     : await createEntries(one, target);
   const { exports, files, ...fields } = one.program ? PROGRAM_FIELDS : LIBRARY_FIELDS;
+  const entries = [...(one.entries ?? []), ...(one.internal ? ['internal'] : [])];
   const manifest = {
     name: one.name,
     version: root.version,
@@ -146,10 +148,13 @@ async function create(one) {
     exports: {
       ...exports,
       ...Object.fromEntries((one.entries ?? []).map((entry) => [`./${entry}`, exportOf(entry)])),
-      ...(one.internal && { './internal': './dist/internal.cjs' }),
+      ...(one.internal && {
+        './internal': { types: './dist/internal.d.cts', default: './dist/internal.cjs' },
+      }),
       ...(one.proto && { './proto/*': './proto/*' }),
       './package.json': './package.json',
     },
+    ...(entries.length > 0 && { typesVersions: typesVersionsOf(entries) }),
     files: [...files, ...['examples', 'proto'].filter((folder) => one[folder])],
     dependencies: withRanges(
       needed.filter((name) => !one.shared?.includes(name) && !one.optional?.includes(name)),
@@ -175,6 +180,11 @@ async function create(one) {
 const exportOf = (entry) => ({
   import: { types: `./dist/${entry}.d.mts`, default: `./dist/${entry}.mjs` },
   default: { types: `./dist/${entry}.d.cts`, default: `./dist/${entry}.cjs` },
+});
+
+/** For `"moduleResolution": "node10"`, which ignores `exports`. TypeScript 5 takes it for `"module": "commonjs"`. */
+const typesVersionsOf = (entries) => ({
+  '*': Object.fromEntries(entries.map((entry) => [entry, [`./dist/${entry}.d.cts`]])),
 });
 
 const LIBRARY_FIELDS = {
@@ -220,6 +230,7 @@ async function createLibrary(one, target, entry) {
       ...names.map((name) => `exports.${name} = all.${name};\n`),
     ];
     writeFileSync(join(target, 'dist', 'index.cjs'), lines.join(''));
+    writeFileSync(join(target, 'dist', 'internal.d.cts'), '// Not for applications.\nexport {};\n');
   }
   writeFileSync(
     join(target, 'dist', `${entry}.mjs`),
@@ -287,7 +298,8 @@ async function bundle(one, entry, outfile, isLeftOut = (path) => one.leftOut?.in
       ...BUNDLE_OPTIONS.plugins,
       ...usedBy(one).map((library) => loading(library, dirname(outfile))),
       without(isLeftOut),
-      ...(one.program ? [] : [BUILTINS_IN_ANY_FORMAT]),
+      ...(one.program ? [] : [UNMOCKED_BUILTINS]),
+      ...(one.console ? [PRETTY_LOG_INSIDE] : []),
       ...(one.slim ? [MAP_OF_OWN_CODE] : []),
       fromLibraries(dirname(outfile)),
     ],
@@ -351,16 +363,15 @@ const versionCheck = (user, library) =>
   `if (require('${library}/package.json').version !== '${root.version}') ` +
   `throw new Error('${user} does not fit the installed ${library}: install both from the same build');`;
 
-/** If a user makes an ES module of a bundle with esbuild, `require` throws even for Node.js' own modules. */
-const BUILTINS_IN_ANY_FORMAT = {
-  name: 'builtins',
-  setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^[^./@]/ }, ({ path, namespace }) =>
-      isBuiltin(path) && namespace !== 'builtin' ? { path, namespace: 'builtin' } : undefined,
-    );
-    onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => ({
-      contents: `try { module.exports = require('${path}'); } catch { module.exports = process.getBuiltinModule('${path}'); }`,
-    }));
+/** Yarn 1 installs the newest versions of what pino-pretty needs, and then refuses those that have left Node.js 20. */
+const PRETTY_LOG_INSIDE = {
+  name: 'pretty-log-inside',
+  setup({ onLoad }) {
+    onLoad({ filter: /[\\/]runtime[\\/]src[\\/]logger\.ts$/ }, ({ path }) => {
+      const code = readFileSync(path, 'utf8');
+      const contents = code.replace("load('pino-pretty')", "require('pino-pretty')");
+      return contents === code ? fail(`${path} has changed`) : { contents, loader: 'ts' };
+    });
   },
 };
 
