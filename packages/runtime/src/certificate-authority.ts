@@ -1,6 +1,7 @@
 /** Creates CAs and certificates for development and tests. Production uses a CA of its own. */
 import { KeyObject, createPrivateKey, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';
+import { performance } from 'node:perf_hooks';
 
 /** A certificate and its private key, as PEM. */
 export interface Identity {
@@ -42,6 +43,8 @@ export async function createCertificate(
     'sign',
     'verify',
   ]);
+  // TLS checks certificates by the machine's date, also while a test fakes `Date`.
+  const nowMs = performance.timeOrigin + performance.now();
   const parent = issuer && new x509.X509Certificate(issuer.cert);
   const { KeyUsageFlags: usage, ExtendedKeyUsage: purpose } = x509;
   const names = hosts.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }) as const);
@@ -49,8 +52,8 @@ export async function createCertificate(
     subject,
     issuer: parent?.subject ?? subject,
     // Backdate the certificate by a day, so that machines whose clocks are behind accept it.
-    notBefore: new Date(Date.now() + (Math.min(days, 0) - 1) * DAY_MS),
-    notAfter: new Date(Date.now() + days * DAY_MS),
+    notBefore: new Date(nowMs + (Math.min(days, 0) - 1) * DAY_MS),
+    notAfter: new Date(nowMs + days * DAY_MS),
     publicKey,
     signingKey: issuer ? await signingKeyOf(issuer) : privateKey,
     signingAlgorithm: ALGORITHM,

@@ -11,7 +11,8 @@ beforeAll(async () => {
 });
 
 afterAll(async () => {
-  await relevo?.close();
+  // After a failed test, closing without a limit could wait for a broker that is dead.
+  await relevo?.close({ timeoutMs: 1000 });
   await cluster?.stop();
 });
 

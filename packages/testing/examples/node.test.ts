@@ -14,7 +14,8 @@ before(async () => {
 });
 
 after(async () => {
-  await relevo?.close();
+  // After a failed test, closing without a limit could wait for a broker that is dead.
+  await relevo?.close({ timeoutMs: 1000 });
   await cluster?.stop();
 });
 

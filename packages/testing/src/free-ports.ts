@@ -1,3 +1,4 @@
+import { randomInt } from 'node:crypto';
 import { createServer } from 'node:net';
 
 /** The range lies below the ephemeral ports (32768 and up), so no connection takes a stopped broker's port. */
@@ -17,7 +18,8 @@ export async function freePorts(
         `no free ports between ${FIRST} and ${LAST} of 127.0.0.1: stop the programs that use them`,
       );
     }
-    const port = FIRST + Math.floor(Math.random() * (LAST - FIRST + 1));
+    // Not Math.random, which tests like to mock.
+    const port = randomInt(FIRST, LAST + 1);
     if (!found.has(port) && !taken.includes(port) && (await isFree(port))) found.add(port);
   }
   return [...found];
