@@ -11,7 +11,7 @@ import {
   tests,
 } from './rows.ts';
 
-const PACKING = ['scripts/{pack,bundle.,bundle-options,bundle-outside}', 'package.json'];
+const PACKING = ['scripts/{pack,unmocked,bundle.,bundle-options,bundle-outside}', 'package.json'];
 const THE_IMAGE = ['deploy/Dockerfile', '.dockerignore', 'scripts/{image,copy-packages}'];
 const ADDRESSES = [
   'packages/node/src/lifecycle/{address-change,reachability}',
@@ -72,6 +72,17 @@ export const DELIVERY: readonly Job[] = [
       'packages/runtime/src/{native-library,codec-libraries}',
       'docs/programming/bundling.md',
       'test/cluster/install/bundlers/',
+    ],
+    covers: ALL,
+    occupies: TARBALLS,
+  }),
+  suite('projects', [200, 1], 'projects', {
+    about: [
+      ...PACKING,
+      'scripts/{licences,notices/}',
+      'packages/testing/',
+      'packages/runtime/src/{clock,disk.,file-sync,logger}',
+      'test/cluster/install/projects/',
     ],
     covers: ALL,
     occupies: TARBALLS,
