@@ -160,7 +160,13 @@ export const RECORD_ROUTES = {
       'Last-Event-ID': 'Continue after this event, on any broker. An id is also a cursor.',
     },
     isStream: true,
-    input: z.strictObject({ ...reading, from: string.default('latest').describe(START) }),
+    input: z.strictObject({
+      ...reading,
+      from: string.default('latest').describe(START),
+      lastEventId: string
+        .optional()
+        .describe('In place of the header `Last-Event-ID`, as polyfills of EventSource send it.'),
+    }),
     output: record,
   },
   searchRecords: {

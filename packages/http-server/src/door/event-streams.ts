@@ -90,6 +90,8 @@ function begin(reply: FastifyReply): void {
   const headers = reply
     .hijack()
     .headers({ 'content-type': `${MEDIA_TYPE}; charset=utf-8`, 'x-accel-buffering': 'no' })
+    // A proxy that compresses the stream would hold events back until its buffer is full.
+    .header('cache-control', 'no-store, no-transform')
     .getHeaders();
   for (const [name, value = ''] of Object.entries(headers)) reply.raw.setHeader(name, value);
   reply.raw.write(`retry: ${RETRY_MS}\n`);

@@ -239,7 +239,7 @@ async function* follow(
   input: Reading,
   call: Call,
 ): AsyncGenerator<StreamEvent<ApiRecord>> {
-  const last = call.headers['last-event-id']?.toString() || input.cursor;
+  const last = call.headers['last-event-id']?.toString() || input.lastEventId || input.cursor;
   let at = await place(deps, input, call, last ? cursorIn(last) : undefined);
   const skipped = last ? [] : deletedAtStart(input, at);
   const data = { ...warningsField([...call.warnings]), ...(skipped.length > 0 && { skipped }) };
