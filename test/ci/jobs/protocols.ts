@@ -39,7 +39,7 @@ export const PROTOCOLS: readonly Job[] = [
     ],
     needs: ['python'],
   }),
-  tests('long-shippers', [90, 0.8], 'long test/interop/{shippers,lapsed-lease}', {
+  tests('long-shippers', [60, 0.8], 'long test/interop/{shippers,lapsed-lease,pitfalls}', {
     about: [...KAFKA, ...HTTP, 'packages/node/src/coordinators/running-shard'],
     needs: CLIENTS,
   }),
