@@ -5,6 +5,7 @@ import { DeadLetterCounts } from './dead-letter-counts.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { Fates } from './fates.ts';
 import type { FatesDeps } from './fates.ts';
+import { GroupChanges, type GroupChangesDeps } from './group-changes.ts';
 import { JobRetries } from './job-retries.ts';
 import type { JobRetriesDeps } from './job-retries.ts';
 import { NewestRecords } from './newest-records.ts';
@@ -30,11 +31,13 @@ export interface InspectionServices {
   readonly redrives: Redrives;
   readonly jobRetries: JobRetries;
   readonly fates: Fates;
+  readonly groupChanges: GroupChanges;
   readonly topicConsumers: TopicConsumers;
 }
 
 type Deps = ActivityDeps &
   FatesDeps &
+  GroupChangesDeps &
   JobRetriesDeps &
   NewestRecordsDeps &
   OverviewDeps &
@@ -57,6 +60,7 @@ export function createInspection(below: Omit<Deps, keyof InspectionServices>): I
     deadLetterCounts: new DeadLetterCounts(deps),
     scanner: deps.scanner,
     redrives,
+    groupChanges: new GroupChanges(deps),
     jobRetries: new JobRetries({ ...deps, redrives }),
     fates: new Fates({ ...deps, deadLetters }),
   };

@@ -3,7 +3,6 @@ import type { ResetTarget } from '@relevo/groups/reset-plan';
 import type { CheckedInput } from '@relevo/http-api/api';
 import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
 import { looksLikeSeconds } from '@relevo/http-api/time';
-import { withRetries } from '@relevo/services/core/failover-retries';
 import type { Handlers, HttpDoorDeps } from '../call.ts';
 import { invalid } from '../problems.ts';
 import { shown } from '../record-bodies.ts';
@@ -14,11 +13,9 @@ export const groupHandlers = ({
   groupTakes,
   groupService,
   groupAdmin,
+  groupChanges,
   overview,
   topicConsumers,
-  clock,
-  timers,
-  random,
 }: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
   takeRecords: async (input, { caller, signal, reservation }) => {
     const {
@@ -82,13 +79,7 @@ export const groupHandlers = ({
       warnings.add(
         `to: timestamps are in milliseconds, so this one is in 1970; if it is in seconds, write ${to.timestampMs * 1000}`,
       );
-    const reset = (): ReturnType<typeof groupAdmin.reset> =>
-      groupAdmin.reset(caller, { ...input, to });
-    // Wait for the coordinator, as a take does. Only a shift must not be applied twice.
-    const mayRepeat = !input.execute || to.kind !== 'shift';
-    const offsets = await (mayRepeat
-      ? withRetries({ clock, timers, random }, reset, signal)
-      : reset());
+    const offsets = await groupChanges.reset(caller, { ...input, to }, signal);
     return {
       offsets: offsets.map((at) => ({
         ...at,
@@ -97,7 +88,7 @@ export const groupHandlers = ({
       })),
     };
   },
-  deleteGroup: (input, { caller }) => groupService.call(caller, 'deleteGroup', input),
+  deleteGroup: ({ group }, { caller, signal }) => groupChanges.deleteGroup(caller, group, signal),
 });
 
 function targetOf(to: CheckedInput<'resetGroup'>['to']): ResetTarget {

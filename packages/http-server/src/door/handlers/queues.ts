@@ -129,7 +129,8 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       const settings = await queues.alter(caller, queue, () => ({ set: settingsIn(set), unset }));
       return { settings, ...warned(settings.flatMap(({ warning }) => warning ?? [])) };
     },
-    deleteQueue: ({ queue }, { caller }) => queues.delete(caller, queue),
+    deleteQueue: ({ queue }, { caller, signal }) =>
+      deps.groupChanges.deleteQueue(caller, queue, signal),
   };
 }
 

@@ -1,0 +1,58 @@
+/** Resets and deletes groups for HTTP clients, which do not retry while a coordinator starts. */
+import { ApiError } from '@relevo/base/errors';
+import type { GroupAdmin } from '@relevo/groups/group-admin';
+import type { GroupService } from '@relevo/groups/group-service';
+import type { OffsetReset, ResetPartition } from '@relevo/groups/reset-planner';
+import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
+import type { Access } from '@relevo/services/core/access';
+import type { Caller } from '@relevo/services/core/caller';
+import { withRetries } from '@relevo/services/core/failover-retries';
+import type { RetryDeps } from '@relevo/services/core/failover-retries';
+
+export interface GroupChangesDeps extends RetryDeps {
+  readonly access: Access;
+  readonly groupService: GroupService;
+  readonly groupAdmin: GroupAdmin;
+  readonly queues: QueueAdmin;
+}
+
+export class GroupChanges {
+  readonly #deps: GroupChangesDeps;
+
+  constructor(deps: GroupChangesDeps) {
+    this.#deps = deps;
+  }
+
+  async reset(
+    caller: Caller,
+    reset: OffsetReset,
+    signal: AbortSignal,
+  ): Promise<readonly ResetPartition[]> {
+    await this.#untilServed(caller, reset.group, signal);
+    return this.#deps.groupAdmin.reset(caller, reset);
+  }
+
+  async deleteGroup(caller: Caller, group: string, signal: AbortSignal): Promise<void> {
+    await this.#untilServed(caller, group, signal);
+    await this.#deps.groupService.call(caller, 'deleteGroup', { group });
+  }
+
+  async deleteQueue(caller: Caller, group: string, signal: AbortSignal): Promise<void> {
+    await this.#untilServed(caller, group, signal);
+    await this.#deps.queues.delete(caller, group);
+  }
+
+  /**
+   * Waits for the group's coordinator, which refuses calls until it leads its partition and has
+   * loaded it: after a failover, and when the first call creates `__consumer_offsets`. Only a read
+   * is repeated, because a change that failed may still have been made.
+   */
+  async #untilServed(caller: Caller, group: string, signal: AbortSignal): Promise<void> {
+    const { access, groupService } = this.#deps;
+    if (!access.allows(caller, 'describeGroup', 'group', group)) return;
+    const describe = (): Promise<unknown> => groupService.call(caller, 'describeGroup', { group });
+    await withRetries(this.#deps, describe, signal).catch((error: unknown) => {
+      if (!(error instanceof ApiError) || error.retriable) throw error;
+    });
+  }
+}
