@@ -7,6 +7,7 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import { covers } from '@relevo/domain/mqtt-names';
+import { splitKey } from '../carried/entries.ts';
 import type { Adoption } from '../carried/entries.ts';
 import { expiryMsOf, NOTHING } from '../shard.ts';
 import type {
@@ -57,6 +58,8 @@ export interface RetainedCalls {
       readonly changes: ReadonlyMap<string, RetainedMessage | undefined>;
       /** Whether these records were written before MQTT first used their topic. */
       readonly isBeforeOrigin: boolean;
+      /** The ids of the topics that are not deleted. */
+      readonly liveTopics: Pick<ReadonlySet<string>, 'has'>;
     },
     readonly string[],
   ];
@@ -219,7 +222,7 @@ export class RetainedShard implements Shard<
   }
 
   #index(
-    { partition, from, to: offset, changes, isBeforeOrigin }: RetainedCalls['index'][0],
+    { partition, from, to: offset, changes, isBeforeOrigin, liveTopics }: RetainedCalls['index'][0],
     to: CallId,
   ): RetainedDecision {
     if (from !== (this.#positions.get(partition) ?? 0)) {
@@ -232,8 +235,11 @@ export class RetainedShard implements Shard<
     const records = [...changes].flatMap(([name, message]) => {
       const present = this.#messages.rows.get(name);
       // Partitions are scanned side by side, so an old record may be found after a newer one of
-      // another partition or topic.
-      const isElsewhere = present !== undefined && present.partition !== partition;
+      // another partition or topic. A deleted topic's message must not hide that of its backup.
+      const isElsewhere =
+        present !== undefined &&
+        present.partition !== partition &&
+        liveTopics.has(splitKey(present.partition)[0]);
       if (isBeforeOrigin && isElsewhere && present.timestampMs >= (message?.timestampMs ?? 0))
         return [];
       const size = message?.bytes.length ?? 0;

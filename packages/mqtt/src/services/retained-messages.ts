@@ -144,7 +144,7 @@ export class RetainedMessages {
     origin: number,
     signal: AbortSignal,
   ): Promise<void> {
-    const { logs, logger, retained } = this.#deps;
+    const { image, logs, logger, retained } = this.#deps;
     const facts = { partition: partitionName(partition.topic, partition.number) };
     for (let from = start, chunk; (chunk = await logs.read(partition, from, signal));) {
       if (this.#awaitsImport(partition)) return;
@@ -152,7 +152,8 @@ export class RetainedMessages {
         logger.warn('records were deleted before their retained MQTT messages were stored', facts);
       const isBeforeOrigin = from < origin;
       const found = this.#changesIn(chunk, partition, isBeforeOrigin ? origin : Infinity);
-      const step = { partition: partition.key, from, isBeforeOrigin, ...found };
+      const liveTopics = image().topicsById;
+      const step = { partition: partition.key, from, isBeforeOrigin, liveTopics, ...found };
       const dropped = await retained.callShard(0, 'index', step);
       from = step.to;
       if (dropped.length === 0) continue;

@@ -268,6 +268,21 @@ eachMove('MQTT sessions, shares and retained messages survive a %s, and the way 
   }, BOTH),
 );
 
+test('a rejoin brings back a retained record that is older than the first device', () =>
+  mirrored(async (stage) => {
+    const { source, world } = stage;
+    await source.create('mqtt', {});
+    const headers = { 'mqtt-retain': 'true' };
+    await source.producer.send({ topic: 'mqtt', key: 'door', value: 'early', headers });
+    await stage.create();
+    await stage.untilMoment();
+    await MOVES.failover(stage);
+    await visit(source, 'stray', publish('stranded', { retain: true }));
+    await rejoined(stage);
+    await world.sleep(LATE_MS);
+    expect(await visit(source, 'lamp', subscribe('door'))).toEqual(['new', 'suback', 'early']);
+  }, BOTH));
+
 test.each(['failover', 'rejoin'])(
   'a %s removes a retained message, also if the leader hears late of the rewind',
   (step) =>

@@ -80,6 +80,19 @@ test('sessions keep their places in a backup of their own topic', () =>
     }
   }));
 
+test.each(['deleted', 'purged'])('a backup brings back the retained message of a %s topic', (how) =>
+  staged(MQTT, async (stage) => {
+    const { admin, backups } = stage;
+    await stage.create('mqtt', {});
+    await visit(stage, 'sensor', publish('saved', { retain: true }));
+    await backups.create();
+    await visit(stage, 'sensor', publish('lost', { retain: true }));
+    await admin.deleteTopic('mqtt', { purge: how === 'purged' });
+    await backups.restoreTopic('latest', { topic: 'mqtt' });
+    expect(await visit(stage, 'lamp', subscribe('door'))).toEqual(['new', 'suback', 'saved']);
+  }),
+);
+
 test('sessions keep their places in a topic that had another name in between', () =>
   staged(MQTT, async (stage) => {
     const { admin } = stage;
