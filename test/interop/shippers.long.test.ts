@@ -1,9 +1,10 @@
-/** syslog-ng follows a growing log file and ships its lines, while the leader of their partition is killed. */
+/** syslog-ng ships the lines of a log file: to the Kafka port while their leader is killed, and over HTTP. */
 import { appendFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
+import { API, clientOf, readAll } from '../lib/http.ts';
 import { LineProcess } from '../lib/line-process.ts';
 import { realInput } from '../lib/real-input.ts';
 import { pause, until } from '../lib/wait.ts';
@@ -16,13 +17,13 @@ const [root] = required(
   'syslog-ng',
   unpackedDebian(
     '.',
-    ...['syslog-ng-core', 'syslog-ng-mod-rdkafka', 'librdkafka1'],
+    ...['syslog-ng-core', 'syslog-ng-mod-rdkafka', 'librdkafka1', 'syslog-ng-mod-http', 'libcurl4'],
     ...['libglib2.0-0', 'libivykis0', 'libjson-c5', 'libnet1', 'libpcre3', 'libwrap0'],
   ),
 );
 
-/** Ships `file` to `topic`. Returns a function that gives its log so far. */
-function startSyslogNg(cluster: TestCluster, file: string, topic: string, properties: string) {
+/** Ships `file` to `destination`. Returns a function that gives its log so far. */
+function startSyslogNg(cluster: TestCluster, file: string, destination: string) {
   const own = join(root, 'usr/lib/syslog-ng');
   const version = readdirSync(own).find((name) => /^\d/.test(name)) ?? '';
   const libraries = ['lib', 'usr/lib'].flatMap((folder) =>
@@ -34,9 +35,7 @@ function startSyslogNg(cluster: TestCluster, file: string, topic: string, proper
     `@version: ${version}
     log {
       source { file("${file}" flags(no-parse) follow-freq(0.05)); };
-      destination {
-        kafka-c(bootstrap-servers("${cluster.kafka}") topic("${topic}") message("$MESSAGE") ${properties});
-      };
+      destination { ${destination}; };
       flags(flow-control);
     };\n`,
   );
@@ -45,6 +44,7 @@ function startSyslogNg(cluster: TestCluster, file: string, topic: string, proper
     'env',
     [
       `LD_LIBRARY_PATH=${libraries.join(':')}`,
+      'no_proxy=*',
       join(root, 'usr/sbin/syslog-ng'),
       ...['--foreground', '--stderr', '--no-caps', `--module-path=${join(own, version)}`],
       ...[`--cfgfile=${inCluster('conf')}`, `--persist-file=${inCluster('persist')}`],
@@ -75,7 +75,11 @@ async function shipDuringFailover(properties: string): Promise<string[]> {
   await relevo.admin.createTopic({ topic, partitions: 1 });
   const file = join(cluster.directory, 'application.log');
   writeFileSync(file, '');
-  const log = startSyslogNg(cluster, file, topic, properties);
+  const log = startSyslogNg(
+    cluster,
+    file,
+    `kafka-c(bootstrap-servers("${cluster.kafka}") topic("${topic}") message("$MESSAGE") ${properties})`,
+  );
 
   const endOffset = async (): Promise<number> =>
     (await relevo.admin.listOffsets({ topic, at: 'latest' }))[0].offset;
@@ -116,4 +120,25 @@ test('with its defaults, syslog-ng loses no line', async () => {
 
 test('with idempotence, each line arrives once and in order', async () => {
   expect(await shipDuringFailover('config("enable.idempotence" => "true")')).toEqual(WANTED);
+});
+
+test('over HTTP, each line of JSON in a batch becomes a record', async () => {
+  const cluster = await TestCluster.start({ settings: API });
+  onTestFinished(() => cluster.destroy());
+  const api = clientOf(cluster);
+  await api.ok('POST /v1/topics', { name: 'logs', partitions: 1 });
+  const file = join(cluster.directory, 'application.log');
+  writeFileSync(file, `${LINES.join('\n')}\n`);
+  const url = `http://${cluster.broker(1).httpAddress}/v1/topics/logs/records?split=lines`;
+  const log = startSyslogNg(
+    cluster,
+    file,
+    `http(url("${url}") body("$(format-json message=$MESSAGE)") batch-lines(100) batch-timeout(100))`,
+  );
+  const values = async () => (await readAll(api, 'logs')).map(({ value }) => value);
+  const isOver = async () =>
+    log().includes('status_code') || (await values()).length >= LINES.length;
+  await until('all lines, or a refusal', isOver, { everyMs: 200, state: log });
+  expect(log()).not.toContain('status_code');
+  expect(await values()).toEqual(WANTED.map((message) => ({ message })));
 });
