@@ -406,7 +406,8 @@ describe('the spellings of common clients', () => {
   });
 
   test('null is a field that is left out, but never widens a change to all', async () => {
-    await api.ok('POST /v1/topics/any/search', { cursor: null, limit: null });
+    const found = await api.ok('POST /v1/topics/any/search', { cursor: null, key: null });
+    expect(found.warnings).toEqual(['null counts as left out: cursor, key']);
     const { json } = await api.send('POST /v1/groups/g/reset', { topics: null, execute: true });
     expect(json.detail).toMatch(/topics.*null/);
   });

@@ -45,10 +45,14 @@ export function inputReader(
   };
   // Many serializers write null for a field that is not set. But in a route that changes many things
   // at once (it has `execute`), a missing filter means "all", and null may stand for an empty list.
-  const isSet = ([name, value]: [string, unknown]): boolean =>
-    value !== null || !types.has(name) || types.has('execute');
-  const fieldsIn = (body: Uint8Array): Fields =>
-    Object.fromEntries(Object.entries(jsonObject(jsonText(body))).filter(isSet));
+  const isUnset = ([name, value]: [string, unknown]): boolean =>
+    value === null && types.has(name) && !types.has('execute');
+  const fieldsIn = (body: Uint8Array, warnings: Set<string>): Fields => {
+    const entries = Object.entries(jsonObject(jsonText(body)));
+    const unset = entries.filter(isUnset).map(([name]) => name);
+    if (unset.length > 0) warnings.add(`null counts as left out: ${unset.join(', ')}`);
+    return Object.fromEntries(entries.filter((entry) => !isUnset(entry)));
+  };
   const fields = [...types.keys()].filter((name) => !route.path.includes(`{${name}}`)).join(', ');
   const known = ` (this route has ${fields || 'no fields'})`;
   const explain = ({ code, path, message }: z.core.$ZodIssue): string => {
@@ -60,7 +64,7 @@ export function inputReader(
     warnOfIgnored(route, request, body, warnings);
     const sources = {
       query: typed(request.query),
-      body: hasJsonBody(route) ? fieldsIn(body) : {},
+      body: hasJsonBody(route) ? fieldsIn(body, warnings) : {},
       path: typed(request.params),
     };
     const parsed = route.input.safeParse(merged(sources, warnings));
