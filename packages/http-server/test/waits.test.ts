@@ -1,5 +1,6 @@
 /** What requests do when the cluster keeps them waiting, in simulated time. */
 import { defined } from '@relevo/base/assert';
+import { uuidFromBytes } from '@relevo/base/ids';
 import { ANONYMOUS } from '@relevo/base/principal';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -25,7 +26,7 @@ function inCluster(run: (scene) => Promise<void>) {
     const relevo = await connectClient(world, 'client', cluster.addresses);
     await relevo.admin.createTopic({ topic: 'orders', partitions: 1 });
     await relevo.producer().send({ topic: 'orders', value: 'first' });
-    await run({ world, relevo, ...defined(cluster.parts(0), 'broker 0') });
+    await run({ world, cluster, relevo, ...defined(cluster.parts(0), 'broker 0') });
   });
 }
 
@@ -46,6 +47,29 @@ test.each(['deleteGroup', 'deleteQueue'])('%s waits likewise, and finds no such 
     });
   }),
 );
+
+test('a take from a new topic waits until the coordinator knows that topic', () =>
+  inCluster(async ({ world, cluster }) => {
+    const { controllerId } = cluster.node(0).quorum();
+    const [late, asked] = cluster.ids.filter((id) => id !== controllerId);
+    const { controller, stateless, fetchBudget } = cluster.parts(asked);
+    // So many groups have a coordinator on each broker.
+    const groups = Array.from({ length: 12 }, (_, n) => `billing-${n}`);
+    const takeAll = (topic: string) =>
+      groups.map((group) => {
+        const reservation = fetchBudget.responses.reservation();
+        const take = { group, topic, start: 'latest', limit: 1, leaseMs: 100, waitMs: 0 };
+        return stateless.groupTakes.take(caller, { ...take, signal, reservation });
+      });
+    await Promise.all(takeAll('orders'));
+
+    void world.sleep(300).then(world.cut(cluster.hostOf(controllerId), [cluster.hostOf(late)]));
+    const layout = { partitions: -1, replicationFactor: -1, assignment: [[asked]] };
+    const topicId = uuidFromBytes(new Uint8Array(16).fill(7));
+    await controller.createTopic({ name: 'new', topicId, ...layout, config: new Map() });
+    expect(cluster.parts(late).image().topicsByName.has('new')).toBe(false);
+    expect(await Promise.all(takeAll('new'))).toEqual(groups.map(() => undefined));
+  }));
 
 test('-N counts offsets and warns, if the records cannot be counted in time', () =>
   inCluster(async ({ world, relevo, inspection, stateless: { pages } }) => {

@@ -150,7 +150,10 @@ export class Groups implements GroupHost {
     if (isShareCall(kind)) checkShareLevel(this.#deps);
     // The cast is safe, because `GroupCalls` pairs each kind with its request.
     const call = { kind, request } as GroupRequest;
-    if (call.kind === 'fetchOffsets' && this.#mayMissRestore(call.request)) {
+    const mayBeStale =
+      (call.kind === 'fetchOffsets' && this.#mayMissRestore(call.request)) ||
+      (call.kind === 'commitOffsets' && this.#mayMissNewPartition(call.request));
+    if (mayBeStale) {
       await this.#deps.freshness.untilCurrent().catch((error: unknown) => {
         throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', messageOf(error), { cause: error });
       });
@@ -176,6 +179,20 @@ export class Groups implements GroupHost {
     const { features, hiddenTopics, topicsByName } = this.#deps.image();
     if (levelOf(features, METADATA_VERSION) < UNDO_LEVEL) return false;
     return hiddenTopics.size > 0 || topics.some(({ topic }) => !topicsByName.has(topic));
+  }
+
+  /**
+   * Whether a commit from outside the group names a partition that this broker may not have heard of
+   * yet, while its sender has, as the topic id shows. Resets and HTTP takes would fail with a final
+   * error. Members are left out: they retry, and a wait could reorder their commits.
+   */
+  #mayMissNewPartition({ memberId, offsets }: GroupCalls['commitOffsets'][0]): boolean {
+    if (memberId !== '') return false;
+    const { topicsByName } = this.#deps.image();
+    return offsets.some(({ topic, topicId = '', partition }) => {
+      const known = topicsByName.get(topic);
+      return topicId !== '' && (known?.id !== topicId || partition >= known.partitions.length);
+    });
   }
 
   async call<Kind extends PassedOnCall>(
