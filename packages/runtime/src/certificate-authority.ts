@@ -16,6 +16,8 @@ export interface CertificateOptions {
   readonly hosts?: readonly string[];
   /** The validity in days. Default: 3650 for a CA, and otherwise 825, which is the most that macOS accepts. */
   readonly days?: number;
+  /** The time from which `days` count, in ms since 1970. Default: now. */
+  readonly issuedMs?: number;
   /** Whether the certificate is a CA. Default: true if it has no issuer. */
   readonly isAuthority?: boolean;
   /** The extended key usages of the certificate. Default: both. */
@@ -38,13 +40,13 @@ export async function createCertificate(
     isAuthority = issuer === undefined,
     days = isAuthority ? 3650 : 825,
     purposes = ['serverAuth', 'clientAuth'],
+    // TLS checks certificates by the machine's date, also while a test fakes `Date`.
+    issuedMs = performance.timeOrigin + performance.now(),
   } = options;
   const { publicKey, privateKey } = await webcrypto.subtle.generateKey(ALGORITHM, true, [
     'sign',
     'verify',
   ]);
-  // TLS checks certificates by the machine's date, also while a test fakes `Date`.
-  const nowMs = performance.timeOrigin + performance.now();
   const parent = issuer && new x509.X509Certificate(issuer.cert);
   const { KeyUsageFlags: usage, ExtendedKeyUsage: purpose } = x509;
   const names = hosts.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }) as const);
@@ -52,8 +54,8 @@ export async function createCertificate(
     subject,
     issuer: parent?.subject ?? subject,
     // Backdate the certificate by a day, so that machines whose clocks are behind accept it.
-    notBefore: new Date(nowMs + (Math.min(days, 0) - 1) * DAY_MS),
-    notAfter: new Date(nowMs + days * DAY_MS),
+    notBefore: new Date(issuedMs + (Math.min(days, 0) - 1) * DAY_MS),
+    notAfter: new Date(issuedMs + days * DAY_MS),
     publicKey,
     signingKey: issuer ? await signingKeyOf(issuer) : privateKey,
     signingAlgorithm: ALGORITHM,

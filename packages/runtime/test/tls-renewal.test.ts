@@ -24,10 +24,7 @@ async function issue(options = {}, issuer = middle, chain = issuer.cert) {
   return { certificate: cert + chain, key };
 }
 
-function validIn(ms: number) {
-  vi.setSystemTime(Date.now() + DAY_MS + ms);
-  return issue().finally(() => vi.useRealTimers());
-}
+const validIn = (ms: number) => issue({ issuedMs: Date.now() + DAY_MS + ms });
 
 const [first, good, expired] = [await issue(), await issue(), await issue({ days: -1 })];
 const cleanups = [];
