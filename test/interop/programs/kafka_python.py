@@ -148,6 +148,10 @@ def poll(ms):
         # While it looks for the coordinator, the client does not retry a failed request for metadata.
         print(error, file=sys.stderr)
         found = {}
+    # Version 3.0 forgets a join that new metadata has caused, if the poll times out meanwhile.
+    # It then has no partitions and sends no heartbeats, whatever the broker has answered.
+    if member._coordinator.rejoining:
+        member._coordinator.request_rejoin()
     return {
         "records": [record_of(record) for records in found.values() for record in records],
         "partitions": sorted(each.partition for each in member.assignment()),
