@@ -50,7 +50,7 @@ test('a broker becomes a controller, and replaces another one', async () => {
   }
   await until('four voters', async () => (await voters()).length === 4);
 
-  expect(await removeVoter(1)).toEqual({ removed: 1 });
+  expect(await removeVoter(1)).toEqual({ removed: 1, changedCluster: expect.any(Object) });
   expect(await removeVoter(1)).toMatchObject({ error: { code: 'VOTER_NOT_FOUND' } });
   expect(await voters()).toEqual([2, 3, 4]);
 
