@@ -261,10 +261,10 @@
   edits:
     - file: log/src/partition/segment-writer.ts
       right: |-
-        log.endOffset = header.nextOffset;
+        this.#bounds.advanceEnd(header.nextOffset);
       wrong: |-
         if (header.isControl && header.isTransactional) break;
-        log.endOffset = header.nextOffset;
+        this.#bounds.advanceEnd(header.nextOffset);
   caughtBy: { scenario: transactions, seed: 1 }
   says: increases the log end
 

@@ -10,7 +10,7 @@ import { isDiskError, lacksDescriptors } from '../files/log-error.ts';
 import type { ClosingFiles, LogCheckpoint } from '../segment/log-types.ts';
 import { safeSnapshotOffset } from '../recovery/recovery.ts';
 import { runNow } from '../files/steps.ts';
-import type { LogParts } from './log-parts.ts';
+import type { LogView } from './log-parts.ts';
 import { hasSpares } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
@@ -25,14 +25,14 @@ const START_SHARE = 1 / 8;
 const SMALL_SEGMENT_BYTES = 64 * 2 ** 10;
 
 export class LogCheckpoints {
-  readonly #log: LogParts;
+  readonly #log: LogView;
   /** The partition's high watermark, as far as this log has been told. */
   #highWatermark: Offset = ZERO;
   /** The segment and byte position that were last chosen as a starting point for crash recovery. */
   #start: { readonly baseOffset: Offset; readonly position: number } | undefined;
   #isWritingStart = false;
 
-  constructor(log: LogParts) {
+  constructor(log: LogView) {
     this.#log = log;
   }
 

@@ -8,6 +8,7 @@ import type { Gaps } from '../files/gaps.ts';
 import { Durability } from '../segment/durability.ts';
 import type { DurabilityDeps } from '../segment/durability.ts';
 import { EpochFile } from './epoch-file.ts';
+import { LogBounds } from './log-bounds.ts';
 import { GapsFile } from '../compaction/gaps-file.ts';
 import { GroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
@@ -33,14 +34,17 @@ import { EPOCH_FILE, METADATA_FILE } from '../files/file-names.ts';
 import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
 import type { RecoveryStarts } from '../files/recovery-start.ts';
 
+/**
+ * What the components of a log get of its shared state: they can assign no field. `PartitionLog`
+ * alone sets `config` and `syncWatcher`, and `LogBounds` owns the offsets and the generation.
+ */
+export type LogView = Readonly<Omit<LogParts, 'bounds'>>;
+
 export class LogParts implements DurabilityDeps {
   config: LogConfig;
-  startOffset: Offset;
-  endOffset: Offset;
-  /** Counts truncations and compactions, so that running reads notice them. */
-  generation = 0;
   /** A listener that is called after each successful sync of the log. */
   syncWatcher: { synced(): void } | undefined;
+  readonly bounds: LogBounds;
   readonly directory: string;
   readonly gaps: Gaps;
   /** What `rewind-checkpoint` said when the log was opened. */
@@ -83,8 +87,8 @@ export class LogParts implements DurabilityDeps {
     this.starts = recovered.starts;
     this.recoveryPoint = new RecoveryPoint(disk, directory, recovered);
     this.syncedSegment = new SyncedSegment(disk, directory, recovered.syncedSegment);
-    this.endOffset = defined(recovered.segments.at(-1), 'the last segment').nextOffset;
-    this.startOffset = Math.min(recovered.startOffset, this.endOffset) as Offset;
+    const endOffset = defined(recovered.segments.at(-1), 'the last segment').nextOffset;
+    this.bounds = new LogBounds(Math.min(recovered.startOffset, endOffset) as Offset, endOffset);
     this.epochs.advanceStart(this.startOffset);
     this.durability = new Durability(disk, directory, this.endOffset, this);
     this.segments = new SegmentList(recovered.segments, this);
@@ -92,6 +96,16 @@ export class LogParts implements DurabilityDeps {
     this.files = new LogFiles(this, !recovered.hasNoFiles, options.journalBacked);
   }
 
+  get startOffset(): Offset {
+    return this.bounds.startOffset;
+  }
+  get endOffset(): Offset {
+    return this.bounds.endOffset;
+  }
+  /** Counts truncations and compactions, so that running reads notice them. */
+  get generation(): number {
+    return this.bounds.generation;
+  }
   get disk(): Disk {
     return this.deps.disk;
   }

@@ -8,7 +8,8 @@ import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
-import type { LogParts } from './log-parts.ts';
+import type { LogBounds } from './log-bounds.ts';
+import type { LogView } from './log-parts.ts';
 import { isDueBySizeOrStart, isDueToRoll, segmentsToDrop } from './retention.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
@@ -17,14 +18,23 @@ import { assertSpares } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 
+type RetentionBounds = Pick<LogBounds, 'advanceStart'>;
+
 export class LogRetention {
-  readonly #log: LogParts;
+  readonly #log: LogView;
+  readonly #bounds: RetentionBounds;
   readonly #checkpoints: LogCheckpoints;
   readonly #writer: SegmentWriter;
   #isWaiting = false;
 
-  constructor(log: LogParts, checkpoints: LogCheckpoints, writer: SegmentWriter) {
+  constructor(
+    log: LogView,
+    bounds: RetentionBounds,
+    checkpoints: LogCheckpoints,
+    writer: SegmentWriter,
+  ) {
     this.#log = log;
+    this.#bounds = bounds;
     this.#checkpoints = checkpoints;
     this.#writer = writer;
   }
@@ -104,7 +114,7 @@ export class LogRetention {
   #advanceStart(offset: Offset): void {
     const log = this.#log;
     if (offset <= log.startOffset) return;
-    log.startOffset = offset;
+    this.#bounds.advanceStart(offset);
     log.epochs.advanceStart(offset);
   }
 

@@ -18,7 +18,7 @@ import { REWIND_FILE } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { encodeRewind } from '../files/rewind-file.ts';
 import type { RewindProgress } from '../files/rewind-file.ts';
-import type { LogParts } from './log-parts.ts';
+import type { LogView } from './log-parts.ts';
 
 interface Owner {
   readonly acceptsLoss: boolean;
@@ -34,11 +34,11 @@ interface Owner {
 }
 
 export class LogRewind {
-  readonly #log: LogParts;
+  readonly #log: LogView;
   readonly #owner: Owner;
   #stored: RewindProgress | undefined;
 
-  constructor(log: LogParts, owner: Owner) {
+  constructor(log: LogView, owner: Owner) {
     this.#log = log;
     this.#owner = owner;
   }

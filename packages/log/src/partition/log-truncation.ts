@@ -5,7 +5,8 @@
 import type { Offset } from '@relevo/base/ids';
 import { isShortage } from '../files/log-error.ts';
 import { decodeSnapshot } from '../producers/producer-snapshot.ts';
-import type { LogParts } from './log-parts.ts';
+import type { LogBounds } from './log-bounds.ts';
+import type { LogView } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogRepair } from '../repair/log-repair.ts';
@@ -13,19 +14,24 @@ import { assertSpares } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 
+type TruncationBounds = Pick<LogBounds, 'truncateTo' | 'restartAt' | 'nextGeneration'>;
+
 export class LogTruncation {
-  readonly #log: LogParts;
+  readonly #log: LogView;
+  readonly #bounds: TruncationBounds;
   readonly #checkpoints: LogCheckpoints;
   readonly #compaction: LogCompaction;
   readonly #repair: LogRepair;
 
   constructor(
-    log: LogParts,
+    log: LogView,
+    bounds: TruncationBounds,
     checkpoints: LogCheckpoints,
     compaction: LogCompaction,
     repair: LogRepair,
   ) {
     this.#log = log;
+    this.#bounds = bounds;
     this.#checkpoints = checkpoints;
     this.#compaction = compaction;
     this.#repair = repair;
@@ -76,15 +82,14 @@ export class LogTruncation {
       this.#compaction.beforeTruncatingTo(ZERO);
       log.recoveryPoint.beforeEmptying();
       log.syncedSegment.truncatedTo(ZERO);
-      log.generation++;
+      this.#bounds.nextGeneration();
       this.#checkpoints.emptied();
       log.segments.restartAt(offset);
     } catch (error) {
       if (isShortage(error)) throw error;
       throw log.health.fail('could not empty the log', error);
     }
-    log.startOffset = offset;
-    log.endOffset = offset;
+    this.#bounds.restartAt(offset);
     log.epochs.clear();
     const known =
       producers === undefined || producers.length === 0
@@ -105,10 +110,10 @@ export class LogTruncation {
 
   #removeFrom(offset: Offset): void {
     const log = this.#log;
-    log.generation++;
+    this.#bounds.nextGeneration();
     this.#checkpoints.truncatedTo(offset);
     log.segments.truncateTo(offset);
-    log.endOffset = offset;
+    this.#bounds.truncateTo(offset);
     log.epochs.truncateTo(offset);
     log.recent.truncateTo(offset);
     this.#checkpoints.reloadProducers();

@@ -8,9 +8,10 @@
  * fails and leaves the state of a file unknown, the log goes offline (L3). It must then be opened
  * again and recovered, or rebuilt from another replica.
  *
- * The owner of a log sees only this class. `LogParts` is the shared state; `SegmentWriter` moves the
- * end forward, `LogTruncation` moves it back, `LogRetention` moves the start, and `LogCheckpoints`
- * the recovery point.
+ * The owner of a log sees only this class. `LogParts` is the shared state, which the components
+ * get as a read-only `LogView`. Through `LogBounds`, `SegmentWriter` moves the end forward,
+ * `LogTruncation` moves it back, and `LogRetention` moves the start. `LogCheckpoints` moves the
+ * recovery point.
  */
 import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
@@ -128,9 +129,10 @@ export class PartitionLog {
     this.transactions = parts.producers.transactions;
     this.#parts = parts;
     this.#checkpoints = new LogCheckpoints(parts);
-    this.#writer = new SegmentWriter(parts, this.#checkpoints);
-    this.#retention = new LogRetention(parts, this.#checkpoints, this.#writer);
+    this.#writer = new SegmentWriter(parts, parts.bounds, this.#checkpoints);
+    this.#retention = new LogRetention(parts, parts.bounds, this.#checkpoints, this.#writer);
     this.#quietFiles = new QuietFiles(parts, this.#writer, this);
+    parts.syncWatcher = this.#quietFiles;
   }
 
   get compaction(): LogCompaction {
@@ -176,7 +178,7 @@ export class PartitionLog {
       config: () => parts.config,
       sync: () => parts.commit.request(),
       roll: () => this.#writer.roll(),
-      replaced: () => parts.generation++,
+      replaced: () => parts.bounds.nextGeneration(),
       dropAbortedBelow: (offset) => this.#checkpoints.dropAbortedBelow(offset),
     };
     const compaction = new LogCompaction(host);
@@ -186,7 +188,7 @@ export class PartitionLog {
       repair,
       erasure: new LogErasure(host, compaction),
       rewind: new LogRewind(parts, this),
-      truncation: new LogTruncation(parts, this.#checkpoints, compaction, repair),
+      truncation: new LogTruncation(parts, parts.bounds, this.#checkpoints, compaction, repair),
     };
   }
 

@@ -22,7 +22,7 @@ import { scanSteps } from '../segment/batch-scan.ts';
 import { tryAgain } from '../segment/log-health.ts';
 import { ReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { LogParts } from './log-parts.ts';
+import type { LogView } from './log-parts.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
 interface QuietFilesOwner {
@@ -30,18 +30,17 @@ interface QuietFilesOwner {
 }
 
 export class QuietFiles {
-  readonly #log: LogParts;
+  readonly #log: LogView;
   readonly #writer: SegmentWriter;
   readonly #owner: QuietFilesOwner;
   #state: 'open' | 'closing' | 'closed' = 'open';
   #checking: Promise<void> | undefined;
   #segmentsBegun = 0;
 
-  constructor(log: LogParts, writer: SegmentWriter, owner: QuietFilesOwner) {
+  constructor(log: LogView, writer: SegmentWriter, owner: QuietFilesOwner) {
     this.#writer = writer;
     this.#log = log;
     this.#owner = owner;
-    log.syncWatcher = this;
   }
 
   get needsCheck(): boolean {

@@ -16,20 +16,25 @@ import { JOURNAL_BACKED_LOG_BYTES } from '../journal/journal-backed-file.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { markerOf } from '../segment/markers.ts';
 import { ContiguousRecords } from './contiguous-records.ts';
-import type { LogParts } from './log-parts.ts';
+import type { LogBounds } from './log-bounds.ts';
+import type { LogView } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import { assertSpares } from '../files/descriptor-reserve.ts';
 
 const isMarker = (header: BatchHeader): boolean => header.isControl;
 
+type WriterBounds = Pick<LogBounds, 'advanceEnd'>;
+
 export class SegmentWriter {
   readonly contiguous: ContiguousRecords = new ContiguousRecords();
-  readonly #log: LogParts;
+  readonly #log: LogView;
+  readonly #bounds: WriterBounds;
   readonly #checkpoints: LogCheckpoints;
   #tailOwner: TailOwner | undefined;
 
-  constructor(log: LogParts, checkpoints: LogCheckpoints) {
+  constructor(log: LogView, bounds: WriterBounds, checkpoints: LogCheckpoints) {
     this.#log = log;
+    this.#bounds = bounds;
     this.#checkpoints = checkpoints;
   }
 
@@ -73,7 +78,7 @@ export class SegmentWriter {
       this.contiguous.note(header);
       log.producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
       at += header.sizeInBytes;
-      log.endOffset = header.nextOffset;
+      this.#bounds.advanceEnd(header.nextOffset);
     }
     log.durability.appended(segment, bytes, usesJournal);
     log.recent.note(first.baseOffset, bytes.length);
@@ -174,7 +179,7 @@ export class SegmentWriter {
   }
 }
 
-function tailOwnerOf(log: LogParts): TailOwner {
+function tailOwnerOf(log: LogView): TailOwner {
   const { journal } = log.deps;
   return {
     // `Tails` limits the total memory of all logs' append buffers. Without a shared journal, only
