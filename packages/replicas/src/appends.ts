@@ -135,27 +135,18 @@ export class Appends {
   append(at: PartitionAddress, batch: Uint8Array, options: AppendOptions, done: Done): void {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
-      const partition = this.#led(at, options);
-      if (options.origin === 'client') this.#checkNotInternal(partition);
-      checkWritable(this.#deps.image(), partition);
+      const partition = this.#writable(at, options);
       const maxBytes = options.maxBytes ?? this.#checkSize(partition, batch);
       const limits = recordLimitsOf(partition.log.config, this.#deps.clock.wallMs(), maxBytes);
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
       checkKind(header, options, this.#deps.image());
-      const decision = this.#producers.decide(partition, header, options.producerKind);
-      if (!isRepeated(decision)) this.#checkTakesNew(partition, options, header);
+      const isReady = !needsWork(header, options) && partition.log.acceptsNow(batch.length);
+      const appendsNow = isReady && !this.#lanes.isBusy(partition);
+      this.#admit(partition, header, options, appendsNow ? 'append' : 'queue');
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
       const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
-      const isReady = !needsWork(header, options) && partition.log.acceptsNow(batch.length);
-      if (isReady && !this.#lanes.isBusy(partition)) {
-        this.#producers.enforce(
-          partition,
-          roleOf(partition).replica.leaderEpoch,
-          header,
-          decision,
-          options.producerKind,
-        );
+      if (appendsNow) {
         this.#append(partition, batch, header, options, deadlineMs, done);
         return;
       }
@@ -204,8 +195,7 @@ export class Appends {
     const options: AppendOptions = { ...IN_TRANSACTION, origin: 'service', timeoutMs };
     try {
       this.#deps.prioritize(at.topicId, at.partition);
-      const partition = this.#led(at, options, true);
-      checkWritable(image(), partition);
+      const partition = this.#writable(at, options, true);
       const wallMs = clock.wallMs();
       const batch = encodeMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
@@ -295,17 +285,8 @@ export class Appends {
     try {
       if (failure !== undefined) throw failure;
       // Meanwhile the replica may have lost its leadership, or have been removed.
-      const led = this.#led(at, options);
-      checkWritable(this.#deps.image(), led);
-      const decision = this.#producers.decide(led, header, options.producerKind);
-      if (!isRepeated(decision)) this.#checkTakesNew(led, options, header);
-      this.#producers.enforce(
-        led,
-        roleOf(led).replica.leaderEpoch,
-        header,
-        decision,
-        options.producerKind,
-      );
+      const led = this.#writable(at, options);
+      this.#admit(led, header, options, 'append');
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
       // The batch was within the topic's size limit, but the broker may have re-encoded it into a
@@ -351,6 +332,32 @@ export class Appends {
     if (!waitsForOthers || lease.isValidOrExtended() || extendedLeases.covers(partition))
       role.leaselessSinceMs = undefined;
     else if (nowMs - (role.leaselessSinceMs ??= nowMs) >= LEASELESS_MS_MAX) role.sendAway();
+  }
+
+  /** Returns the partition if this broker leads it and the sender may write to it, else throws an ApiError. */
+  #writable(at: PartitionAddress, options: AppendOptions, isMarker = false): Partition {
+    const partition = this.#led(at, options, isMarker);
+    if (options.origin === 'client') this.#checkNotInternal(partition);
+    checkWritable(this.#deps.image(), partition);
+    return partition;
+  }
+
+  /**
+   * Throws unless the producer's state and the partition's replicas allow the batch. A batch that
+   * goes into the queue comes here again before its append. Only then is its sequence enforced,
+   * because the batches ahead of it will change the producer's state.
+   */
+  #admit(
+    partition: Partition,
+    header: BatchHeader,
+    options: AppendOptions,
+    nextStep: 'append' | 'queue',
+  ): void {
+    const decision = this.#producers.decide(partition, header, options.producerKind);
+    if (!isRepeated(decision)) this.#checkTakesNew(partition, options, header);
+    if (nextStep === 'queue') return;
+    const { leaderEpoch } = roleOf(partition).replica;
+    this.#producers.enforce(partition, leaderEpoch, header, decision, options.producerKind);
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */
