@@ -24,7 +24,7 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import { decideAction, refusalByState } from '@relevo/controller/topic-state';
 import { LogError } from '@relevo/log/files/log-error';
 import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
-import { isKafkaClient, isRepeated } from '@relevo/log/producers/batch-decision';
+import { isRepeated } from '@relevo/log/producers/batch-decision';
 import type { AppendResult } from '@relevo/log/segment/log-types';
 import { BatchError } from '@relevo/record/batch-error';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -39,12 +39,14 @@ import type { LeaderRole, WaitingAppend } from './leader-role.ts';
 import { leaseRefusal } from './lease.ts';
 import type { Lease } from './lease.ts';
 import { appendRun, checkWritable } from './mirrored-logs.ts';
+import { SDK_PRODUCER } from './partition-io.ts';
 import type {
   AppendOptions,
   AppendOutcome,
   AppendRefusal,
   PreAppendCheck,
   PartitionAddress,
+  ProducerRules,
   TransactionMarker,
   Verification,
 } from './partition-io.ts';
@@ -153,7 +155,7 @@ export class Appends {
       const checked = { bytes: batch, header, limits, deadlineMs, at, options, done };
       this.#lanes.put(partition, checked);
     } catch (error) {
-      const refusal = this.#refusalFor(error, at, options.producerKind);
+      const refusal = this.#refusalFor(error, at, options.producerRules);
       if (refusal === undefined) throw error;
       done(refusal);
     }
@@ -294,7 +296,7 @@ export class Appends {
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
-      const refusal = this.#refusalFor(error, at, options.producerKind);
+      const refusal = this.#refusalFor(error, at, options.producerRules);
       if (refusal !== undefined) {
         done(refusal);
         return;
@@ -353,11 +355,11 @@ export class Appends {
     options: AppendOptions,
     nextStep: 'append' | 'queue',
   ): void {
-    const decision = this.#producers.decide(partition, header, options.producerKind);
+    const decision = this.#producers.decide(partition, header, options.producerRules);
     if (!isRepeated(decision)) this.#checkTakesNew(partition, options, header);
     if (nextStep === 'queue') return;
     const { leaderEpoch } = roleOf(partition).replica;
-    this.#producers.enforce(partition, leaderEpoch, header, decision, options.producerKind);
+    this.#producers.enforce(partition, leaderEpoch, header, decision, options.producerRules);
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */
@@ -421,7 +423,8 @@ export class Appends {
     deadlineMs: number,
     done: Done,
   ): void {
-    const { acks, origin, guard, maxBytes, baseOffset: wanted, producerKind = 'sdk' } = options;
+    const { acks, origin, guard, maxBytes, baseOffset: wanted } = options;
+    const { producerRules = SDK_PRODUCER } = options;
     const { log } = partition;
     if (options.isWithdrawn?.() === true) {
       const message = `${partition.name}: the batch must follow an earlier one, which was refused`;
@@ -436,7 +439,7 @@ export class Appends {
     const wallMs = this.#deps.clock.wallMs();
     const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs, maxBytes);
     if (header.isTransactional && result.kind === 'appended') role.guards.remove(header.producerId);
-    const mustCompare = result.kind === 'duplicate' && isKafkaClient(producerKind);
+    const mustCompare = result.kind === 'duplicate' && producerRules.mayReuseSequences;
     const answer = mustCompare ? this.#repeats.before(done, partition, batch, result) : done;
     this.#replicate(partition, batch, result, { acks, wallMs, deadlineMs, done: answer });
   }
@@ -482,7 +485,7 @@ export class Appends {
    */
   #runPreAppendCheck(
     partition: Partition,
-    { producerKind }: AppendOptions,
+    { producerRules }: AppendOptions,
     header: BatchHeader,
     preAppendCheck: PreAppendCheck,
   ): void {
@@ -496,7 +499,7 @@ export class Appends {
     // out.
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (refusal.retriable)
-      this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
+      this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerRules);
     throw refusal;
   }
 
@@ -505,21 +508,20 @@ export class Appends {
    * for a retried batch that is already in the log, because its producer must learn that it was written.
    */
   #checkTakesNew(partition: Partition, options: AppendOptions, header: BatchHeader): void {
-    const { acks, producerKind = 'sdk' } = options;
+    const { acks, producerRules = SDK_PRODUCER } = options;
     const { name, topicId } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const image = this.#deps.image();
     const refusal = refusalByState(image, topicId, 'append', 'write to it');
     if (refusal !== undefined && !header.isControl) {
-      // Give Kafka clients a retriable error: writes resume if the cluster switchover is cancelled.
-      this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
-      const code = isKafkaClient(producerKind) ? 'NOT_ENOUGH_REPLICAS' : refusal.code;
-      throw new ApiError(code, refusal.message);
+      // The producer may retry: writes resume if the cluster switchover is cancelled.
+      this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerRules);
+      throw new ApiError(producerRules.retryLaterCode ?? refusal.code, refusal.message);
     }
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);
     if (!isTooFew && partition.mayAppend) return;
-    this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
+    this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerRules);
     if (!isTooFew) throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (shortage !== undefined) throw new ApiError('NOT_ENOUGH_REPLICAS', shortage.message);
     const { isr, minIsr, replicas, racks } = replica;
@@ -539,7 +541,7 @@ export class Appends {
   #refusalFor(
     error: unknown,
     at: PartitionAddress,
-    kind: AppendOptions['producerKind'] = 'sdk',
+    rules: ProducerRules = SDK_PRODUCER,
   ): AppendRefusal | undefined {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const name = partition?.name ?? 'partition';
@@ -564,10 +566,8 @@ export class Appends {
     if (error instanceof ApiError) return notWritten(error.code, error.message);
     if (error instanceof BatchError) {
       const message = `${name}: the batch was refused: ${error.message}`;
-      // Give Kafka producers the non-retriable INVALID_RECORD for a malformed batch. They would
-      // retry CORRUPT_MESSAGE in vain, until their later batches had timed out too.
       const isMadeWrong = error.code === 'TRUNCATED' || error.code === 'BAD_COMPRESSED_DATA';
-      const code = isMadeWrong && isKafkaClient(kind) ? 'INVALID_RECORD' : error.wireCode;
+      const code = (isMadeWrong ? rules.malformedBatchCode : undefined) ?? error.wireCode;
       return { ...notWritten(code, message), records: error.records };
     }
     return undefined;

@@ -99,6 +99,41 @@ export interface Refusal {
  */
 export type Acks = -1 | 0 | 1;
 
+/** How the producers of one protocol behave, and which errors they understand. The protocol's door chooses. */
+export interface ProducerRules {
+  /** Selects the rules by which the log checks sequence numbers; see `decideBatch`. */
+  readonly kind: ProducerKind;
+  /**
+   * Whether the producer keeps counting its sequence numbers after the log has forgotten it,
+   * instead of taking a new id or epoch. The leader must then keep its retries in order.
+   */
+  readonly keepsSequence: boolean;
+  /**
+   * Whether the producer may send new records with sequence numbers that it has used. A duplicate
+   * is then compared with the stored batch before it is acknowledged.
+   */
+  readonly mayReuseSequences: boolean;
+  /**
+   * The code for a batch that may be accepted later: the topic is frozen, or there is no memory for
+   * the producer's state. Undefined: the code that names the cause.
+   */
+  readonly retryLaterCode: ErrorCode | undefined;
+  /** The code for a batch that is truncated or cannot be decompressed. Undefined: the code of its `BatchError`. */
+  readonly malformedBatchCode: ErrorCode | undefined;
+}
+
+/** The rules for Relevo's SDK. */
+export const SDK_PRODUCER: ProducerRules = {
+  kind: 'sdk',
+  keepsSequence: false,
+  mayReuseSequences: false,
+  retryLaterCode: undefined,
+  malformedBatchCode: undefined,
+};
+
+/** The rules for a broker that produces on behalf of others, and never reuses a sequence number. */
+export const RELAY_PRODUCER: ProducerRules = { ...SDK_PRODUCER, kind: 'relay' };
+
 export interface AppendOptions {
   /**
    * Who sends the batch: a client, or a component of the broker such as a coordinator (`service`).
@@ -116,8 +151,8 @@ export interface AppendOptions {
    * somebody else has written, and this one is refused too. Default: any offset.
    */
   readonly baseOffset?: Offset;
-  /** The kind of client, as sequence numbers are checked differently for Kafka's clients. Default: Relevo's SDK. */
-  readonly producerKind?: ProducerKind | undefined;
+  /** How the producer behaves, and which errors it understands. Default: `SDK_PRODUCER`. */
+  readonly producerRules?: ProducerRules | undefined;
   /** A size limit for this batch, to use instead of the topic's `max.message.bytes`. */
   readonly maxBytes?: number | undefined;
   /**

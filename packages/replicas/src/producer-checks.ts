@@ -16,10 +16,12 @@ import {
   serialOf,
 } from '@relevo/controller/producer-id-commands';
 import { LogError } from '@relevo/log/files/log-error';
-import { decideBatch, isKafkaClient } from '@relevo/log/producers/batch-decision';
-import type { BatchDecision, ProducerKind } from '@relevo/log/producers/batch-decision';
+import { decideBatch } from '@relevo/log/producers/batch-decision';
+import type { BatchDecision } from '@relevo/log/producers/batch-decision';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { RemoteReads } from './archive/remote-reads.ts';
+import { SDK_PRODUCER } from './partition-io.ts';
+import type { ProducerRules } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 import { ReturningProducers } from './returning-producers.ts';
 
@@ -40,15 +42,15 @@ export class ProducerChecks {
   /**
    * Classifies a batch by its producer's state, for example as new or as a duplicate. Throws an
    * ApiError if the producer id was never issued or is fenced, or if data must first be loaded from
-   * the object store. `kind` is the type of client; omit it for the broker's own batches, such as
-   * markers.
+   * the object store. Omit `rules` for the broker's own batches, such as markers.
    */
-  decide(partition: Partition, header: BatchHeader, kind?: ProducerKind): BatchDecision {
-    if (kind !== undefined && kind !== 'relay') this.#checkNotFenced(partition, header, kind);
+  decide(partition: Partition, header: BatchHeader, rules?: ProducerRules): BatchDecision {
+    if (rules !== undefined && rules.kind !== 'relay')
+      this.#checkNotFenced(partition, header, rules);
     const { log, restoredAfterEpoch: lastEpoch } = partition;
     const image = this.#deps.image();
     const producer = {
-      kind: kind ?? 'sdk',
+      kind: (rules ?? SDK_PRODUCER).kind,
       isIdIssued: isProducerIdIssued(image, header.producerId),
       entry: log.producers.entryOf(header.producerId),
       isAdmitted: log.producers.isAdmitted(header),
@@ -72,7 +74,7 @@ export class ProducerChecks {
     leaderEpoch: LeaderEpoch,
     header: BatchHeader,
     decision: BatchDecision,
-    kind: ProducerKind = 'sdk',
+    rules: ProducerRules = SDK_PRODUCER,
   ): void {
     const { name, log } = partition;
     const { producerId, baseSequence } = header;
@@ -92,15 +94,13 @@ export class ProducerChecks {
     const shortage = log.producers.refusal(header);
     if (shortage !== undefined) {
       // The SDK and the relay then change their id or epoch, unless the batch may be in the log.
-      if (!isKafkaClient(kind) && !header.isTransactional && log.producers.mayRepeatShed(header))
+      if (!rules.keepsSequence && !header.isTransactional && log.producers.mayRepeatShed(header))
         throw new ApiError('UNKNOWN_PRODUCER_ID', `${name}: ${shortage}`);
-      this.expectRetry(partition, leaderEpoch, header, kind);
-      // Use NOT_ENOUGH_REPLICAS because all Kafka clients retry it, and know nothing was written.
-      const code = isKafkaClient(kind) ? 'NOT_ENOUGH_REPLICAS' : 'THROTTLED';
-      throw new ApiError(code, `${name}: ${shortage}`);
+      this.expectRetry(partition, leaderEpoch, header, rules);
+      throw new ApiError(rules.retryLaterCode ?? 'THROTTLED', `${name}: ${shortage}`);
     }
     if (decision.kind === 'new') {
-      if (isKafkaClient(kind)) this.#returning.accepted(name, header);
+      if (rules.keepsSequence) this.#returning.accepted(name, header);
       return;
     }
     const nowMs = this.#deps.clock.monotonicMs();
@@ -114,16 +114,16 @@ export class ProducerChecks {
   }
 
   /**
-   * Remembers that this batch was refused with a retriable error, so that a Kafka producer cannot
-   * continue with a later batch before it has sent this one again.
+   * Remembers that this batch was refused with a retriable error, so that a producer which keeps
+   * its sequence cannot continue with a later batch before it has sent this one again.
    */
   expectRetry(
     { name }: Partition,
     leaderEpoch: LeaderEpoch,
     header: BatchHeader,
-    kind: ProducerKind = 'sdk',
+    rules: ProducerRules = SDK_PRODUCER,
   ): void {
-    if (!isKafkaClient(kind) || header.producerId === NO_PRODUCER_ID) return;
+    if (!rules.keepsSequence || header.producerId === NO_PRODUCER_ID) return;
     this.#returning.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
   }
 
@@ -131,7 +131,7 @@ export class ProducerChecks {
    * Throws if the producer id was issued before the cluster was restored from a backup.
    * Transactional producers are skipped, because their coordinator fences them.
    */
-  #checkNotFenced(partition: Partition, header: BatchHeader, kind: ProducerKind): void {
+  #checkNotFenced(partition: Partition, header: BatchHeader, rules: ProducerRules): void {
     const image = this.#deps.image();
     const refusal = header.isTransactional ? undefined : restoreFence(image, header.producerId);
     if (refusal === undefined) return;
@@ -141,7 +141,7 @@ export class ProducerChecks {
     const origin = image.topicsById.get(partition.topicId)?.history.origin;
     if (origin === 'mirror' || origin === 'restoredMirror') return;
     if (refusal.retriable && partition.leader !== undefined)
-      this.expectRetry(partition, partition.leader.replica.leaderEpoch, header, kind);
+      this.expectRetry(partition, partition.leader.replica.leaderEpoch, header, rules);
     throw refusal;
   }
 

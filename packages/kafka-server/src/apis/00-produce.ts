@@ -31,6 +31,7 @@ import type { ApiDeps } from '../api-deps.ts';
 import { apiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { errorNumber, shortened } from '../error-numbers.ts';
+import { KAFKA_PRODUCER, KAFKA_TRANSACTIONS_V1_PRODUCER } from '../producer-rules.ts';
 import { retriedCode } from '../retried-codes.ts';
 import { codeForName } from '../topic-names.ts';
 import { codeForVersion } from '../transaction-api.ts';
@@ -135,7 +136,7 @@ class Produced {
       // To Kafka clients 0 means "do not wait", but the produce service would read it as its
       // default.
       timeoutMs: Math.max(1, this.#request.timeoutMs),
-      producerKind: verifyOnly ? 'kafkaTransactionsV1' : 'kafka',
+      producerRules: verifyOnly ? KAFKA_TRANSACTIONS_V1_PRODUCER : KAFKA_PRODUCER,
       transactionalId,
       verifyOnly,
       batch: records,

@@ -150,7 +150,7 @@ export function decideBatch(
   return decideAfterRestore(batch, kind, entry.batches, restore, usual);
 }
 
-export const isKafkaClient = (kind: ProducerKind): boolean =>
+const isKafkaClient = (kind: ProducerKind): boolean =>
   kind === 'kafka' || kind === 'kafkaTransactionsV1';
 
 /** Whether the producer has used the batch's sequences before, so that nothing will be appended. */

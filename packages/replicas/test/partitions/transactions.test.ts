@@ -1,4 +1,8 @@
 /** Transactions in replicated partitions: guards, markers, and read_committed through both doors. */
+import {
+  KAFKA_PRODUCER,
+  KAFKA_TRANSACTIONS_V1_PRODUCER,
+} from '@relevo/kafka-server/producer-rules';
 import { FetchService, Isolation, listOffsetsPartition } from '@relevo/rpc/gen/client/fetch';
 import { describe, expect, test } from 'vitest';
 import { withOrders } from '../../../server/test/gateway/plain-world.ts';
@@ -70,19 +74,21 @@ describe('a batch that begins a transaction', () => {
   );
 
   test.each([
-    { producerKind: 'kafkaTransactionsV1', answers: ['LEADER_NOT_AVAILABLE', 'NONE'] },
+    { producerRules: KAFKA_TRANSACTIONS_V1_PRODUCER, answers: ['LEADER_NOT_AVAILABLE', 'NONE'] },
     {
-      producerKind: 'kafka',
+      producerRules: KAFKA_PRODUCER,
       answers: ['OUT_OF_ORDER_SEQUENCE_NUMBER', 'OUT_OF_ORDER_SEQUENCE_NUMBER'],
     },
-  ])('continues forgotten sequences after a marker: $producerKind', ({ producerKind, answers }) =>
-    scenario(async (writer, world) => {
-      writer.skipSequences(6);
-      await writer.marker({ result: 'abort', transactionVersion: 1 });
-      const first = await writer.send('a', { producerKind });
-      await world.world.sleep(300);
-      expect([first, await writer.send('a', { producerKind })]).toEqual(answers);
-    })(),
+  ])(
+    'continues forgotten sequences after a marker: $producerRules.kind',
+    ({ producerRules, answers }) =>
+      scenario(async (writer, world) => {
+        writer.skipSequences(6);
+        await writer.marker({ result: 'abort', transactionVersion: 1 });
+        const first = await writer.send('a', { producerRules });
+        await world.world.sleep(300);
+        expect([first, await writer.send('a', { producerRules })]).toEqual(answers);
+      })(),
   );
 
   test('is refused until all brokers know transactions', () =>

@@ -8,12 +8,14 @@ import { budgetWithin } from '@relevo/base/memory-share';
 import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { ClientPartition } from '@relevo/node/peers/calls/records';
+import { SDK_PRODUCER } from '@relevo/replicas/partition-io';
 import type {
   Acks,
   AppendOptions,
   AppendOutcome,
   AppendRefusal,
   PartitionIo,
+  ProducerRules,
   RecordCheck,
 } from '@relevo/replicas/partition-io';
 import type { Access } from './access.ts';
@@ -22,7 +24,7 @@ import { ProducerGate } from './producer-gate.ts';
 import type { ProducerOutlet, ProducerPool } from './producer-gate.ts';
 import type { Topics } from './topics.ts';
 
-export type { AppendOutcome, AppendRefusal };
+export type { AppendOutcome, AppendRefusal, ProducerRules };
 
 /** Default limit for the bytes of unanswered batches on a broker (`inFlightBytesMax`). */
 export const IN_FLIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -40,7 +42,7 @@ export interface ProduceRequest extends ClientPartition, Pick<AppendOptions, 'is
   readonly acks: number;
   /** How long to wait for the batch to be replicated, in ms. 0 selects the default. */
   readonly timeoutMs: number;
-  readonly producerKind?: AppendOptions['producerKind'];
+  readonly producerRules?: ProducerRules | undefined;
   /** The producer's transactional id. Missing or empty if the batch is not in a transaction. */
   readonly transactionalId?: string;
   /**
@@ -232,7 +234,7 @@ export class Produces {
         request.timeoutMs === 0
           ? PRODUCE_TIMEOUT_DEFAULT_MS
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
-      producerKind: request.producerKind ?? 'sdk',
+      producerRules: request.producerRules ?? SDK_PRODUCER,
       check: request.check ?? this.#deps.checkFor?.(caller, request.topicId),
       isWithdrawn: request.isWithdrawn,
     };

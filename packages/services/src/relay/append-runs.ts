@@ -17,6 +17,7 @@ import type {
   AppendRunResponse,
   RunAnswer,
 } from '@relevo/node/peers/keyed-send-calls';
+import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
 import { CLUSTER } from '../core/access.ts';
 import type { AppendOutcome, Produces } from '../core/produces.ts';
 import { ATTEMPT_MS } from './leader-writer.ts';
@@ -97,7 +98,7 @@ export function serveRun(
         leaderEpoch: -1,
         acks: -1,
         timeoutMs,
-        producerKind: 'relay',
+        producerRules: RELAY_PRODUCER,
         batch,
         // An earlier batch of the chain may still wait for its append, and be refused then.
         isWithdrawn: chain === 0 ? undefined : () => brokenChains.has(chain),

@@ -16,6 +16,7 @@ import type {
 } from '@relevo/node/peers/leaders';
 import { oldLeaders } from '@relevo/node/peers/old-leaders';
 import { defineAppendRun } from '@relevo/node/peers/keyed-send-calls';
+import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
 import { CLUSTER } from '../core/access.ts';
 import type { FetchedPart } from '../core/fetches.ts';
 import { hasMore } from '../core/fetches.ts';
@@ -133,7 +134,11 @@ function appender({
         return done({ ...refused, message: 'the broker does not lead the partition' });
       const guard = fence && epochs.admit(fence, leaderEpoch);
       if (guard === undefined)
-        produces.produce(CLUSTER, { ...request, leaderEpoch, check, producerKind: 'relay' }, done);
+        produces.produce(
+          CLUSTER,
+          { ...request, leaderEpoch, check, producerRules: RELAY_PRODUCER },
+          done,
+        );
       else done({ ...refused, guard, message: 'the writers must be confirmed again' });
     });
 }

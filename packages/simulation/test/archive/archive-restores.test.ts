@@ -1,6 +1,8 @@
 /** What a restore does about the clients and the settings of the cluster before it. */
+import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
+import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { expect, test } from 'vitest';
@@ -100,14 +102,15 @@ test.each([
 );
 
 /** Hands a Kafka client's or a service's batch to the leader, and returns the outcome's code. */
-function append(stage: Stage, topic: string, producerId: number, producerKind?: 'kafka' | 'relay') {
+function append(stage: Stage, topic: string, producerId: number, kind?: 'kafka' | 'relay') {
+  const producerRules = kind && { kafka: KAFKA_PRODUCER, relay: RELAY_PRODUCER }[kind];
   const builder = new BatchBuilder(100);
   builder.append(null, '0', NO_HEADERS, 0);
   const batch = builder.build({ producerId, producerEpoch: 0, baseSequence: 0 }, crc32c);
   const { at, io } = stage.led(topic);
   const options = { origin: 'client', acks: -1, leaderEpoch: -1, timeoutMs: 5000 } as const;
   return new Promise((done) =>
-    io.append(at, batch, { ...options, producerKind }, (outcome) =>
+    io.append(at, batch, { ...options, producerRules }, (outcome) =>
       done(outcome.kind === 'refused' ? outcome.code : 'NONE'),
     ),
   );

@@ -1,4 +1,5 @@
 /** Tiered storage. The numbers in brackets are the reports of these bugs in other systems. */
+import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
 import { HEALTHY_STORE } from '@relevo/simulation/simulated-store';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
@@ -257,7 +258,7 @@ test('a restored topic knows the repeat of a batch that has left the disk', () =
       acks: -1,
       leaderEpoch: -1,
       timeoutMs: 1000,
-      producerKind: 'kafka',
+      producerRules: KAFKA_PRODUCER,
     } as const;
     const outcome = await new Promise((done) => io.append(at, batches, options, done));
     expect(outcome).toMatchObject({ kind: 'appended', baseOffset: 5 });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { utf8Encode } from '@relevo/base/bytes';
+import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { MirrorDefinitionCodec, mirrorRegistry, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
 import { MirroredRun } from '@relevo/mirrors/mirrored-run';
@@ -54,7 +55,7 @@ describe('bugs of other systems (X1 to X3)', () => {
         acks: -1,
         leaderEpoch: -1,
         timeoutMs: 1000,
-        producerKind: 'kafka',
+        producerRules: KAFKA_PRODUCER,
       };
       expect(await new Promise((done) => io.append(at, batch, options, done))).toMatchObject({
         kind: 'appended',

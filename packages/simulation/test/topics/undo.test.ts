@@ -3,8 +3,10 @@ import { defined } from '@relevo/base/assert';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
+import { SDK_PRODUCER } from '@relevo/replicas/partition-io';
 import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
@@ -160,7 +162,7 @@ test.each([
         acks: -1,
         leaderEpoch: -1,
         timeoutMs: 1000,
-        producerKind: client === 'kafka' ? 'kafka' : 'sdk',
+        producerRules: client === 'kafka' ? KAFKA_PRODUCER : SDK_PRODUCER,
       } as const;
       const outcome = await new Promise<AppendOutcome>((done) =>
         partitions.append(at, builder.build(numbers, crc32c), options, done),
