@@ -61,7 +61,7 @@ followGuide('docs/programming/mqtt.md', async (reader) => {
   await reader.toTheEnd();
 });
 
-followGuide('docs/start/coming-from-kafka.md', async (reader) => {
+followGuide('docs/reference/kafka-tools.md', async (reader) => {
   const { relevo } = await reader.startCluster();
   await createTopics(relevo, 'mail.dead');
   const java = `java -XX:TieredStopAtLevel=1 -cp "${kafkaClassPath()}"`;

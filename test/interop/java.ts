@@ -1,4 +1,4 @@
-/** Runs Java programs on the files that docs/start/coming-from-kafka.md shows, until the test ends. */
+/** Runs Java programs on the files that docs/reference/kafka-tools.md shows, until the test ends. */
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
@@ -28,7 +28,7 @@ export class Java {
 
   /** Writes the block whose first line names this file, with the addresses of the test. */
   fromPage(name: string, addresses: Readonly<Record<string, string>> = {}): string {
-    const block = fileOfPage('start/coming-from-kafka.md', name);
+    const block = fileOfPage('reference/kafka-tools.md', name);
     const replaced = (address: string): string => {
       if (address in addresses) return addresses[address];
       throw new Error(`the test has no server for ${address}`);

@@ -1,5 +1,5 @@
 /**
- * Kafka's command-line tools against a cluster. docs/start/coming-from-kafka.md says where they differ.
+ * Kafka's command-line tools against a cluster. docs/reference/kafka-tools.md says where they differ.
  * Without Maven, the tests are skipped.
  */
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** The two moves from Apache Kafka to three brokers that docs/start/coming-from-kafka.md describes. */
+/** The two moves from Apache Kafka to three brokers in docs/start/coming-from-kafka.md and docs/reference/kafka-tools.md. */
 import { createHash, randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test } from 'vitest';
 import { relevo as command } from '../../packages/cli/test/host.ts';

@@ -1,4 +1,4 @@
-/** The recipes of docs/start/coming-from-kafka.md, with three brokers. */
+/** The recipes of docs/reference/kafka-tools.md, with three brokers. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

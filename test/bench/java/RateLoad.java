@@ -120,7 +120,7 @@ class RateLoad {
       for (long ns = startNs; ns < startNs + ms * 1_000_000; ns = System.nanoTime()) {
         producer.beginTransaction();
         for (int i = 0; i < 10; i++) producer.send(new ProducerRecord<>(topic, i % partitions, null, new byte[100]));
-        // Otherwise the commit can overtake the records (docs/start/coming-from-kafka.md, "Clients").
+        // Otherwise the commit can overtake the records (docs/reference/kafka-differences.md, "Bugs of clients").
         producer.flush();
         producer.commitTransaction();
         latencies.add(System.nanoTime() - ns);

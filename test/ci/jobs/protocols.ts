@@ -47,7 +47,11 @@ export const PROTOCOLS: readonly Job[] = [
     about: [...KAFKA, ...LOGINS, 'test/interop/differential/'],
   }),
   tests('long-moves-from-kafka', [230, 0.8], 'long test/interop/{mirror,migration,recipes}', {
-    about: [...KAFKA, 'packages/mirrors/src/', 'docs/start/{coming-from-kafka,from-}'],
+    about: [
+      ...KAFKA,
+      'packages/mirrors/src/',
+      'docs/{start/coming-from-kafka,start/from-,reference/kafka-tools}',
+    ],
     needs: CLIENTS,
   }),
   chaos('transactions-java', [45, 1], `${TRANSACTIONS} java`, {
@@ -77,7 +81,10 @@ export const PROTOCOLS: readonly Job[] = [
     covers: WITH_EXAMPLES,
   }),
   tests('long-protocol-guides', [85, 0.5], 'long test/guides/protocols', {
-    about: ['docs/programming/{http,mqtt}.md', 'docs/start/{coming-from-kafka,from-kafkajs}.md'],
+    about: [
+      'docs/programming/{http,mqtt}.md',
+      'docs/{reference/kafka-tools,start/from-kafkajs}.md',
+    ],
     needs: ['java', 'micromamba'],
   }),
 

@@ -52,7 +52,7 @@ test('with kafka.proxy, Kafka clients get the forwarded port', async () => {
   const [port] = await freePorts(1);
   const names = { 'relevo:local': IMAGE, 'relevo-trial': NAME, 9192: String(port) };
   onTestFinished(() => void spawnSync('docker', ['rm', '--force', '--volumes', NAME]));
-  await shell(printedIn('docs/start/coming-from-kafka.md', 'RELEVO_KAFKA_PROXY', names));
+  await shell(printedIn('docs/reference/kafka-tools.md', 'RELEVO_KAFKA_PROXY', names));
   await until('the broker', () => shell(`docker exec ${NAME} relevo health`), { everyMs: 500 });
   await shell(`docker exec ${NAME} relevo topic create orders`);
   const kafka = await KafkaConnection.open(`127.0.0.1:${port}`);
