@@ -102,6 +102,17 @@ test('the alerts to set up before production exist', () => {
     expect(rules).toContain(`alert: ${name}\n`);
 });
 
+followGuide('docs/reference/grpc.md', async (reader) => {
+  reader.install('grpcurl', `exec "${required(GRPCURL.name, GRPCURL.installation)[0]}" "$@"`);
+  const { relevo } = await reader.startCluster();
+  await createTopics(relevo, 'orders');
+  reader.replace('2099302421', JSON.parse(await reader.upTo('InitProducerId')).producerId);
+  const { text: send } = await reader.reach('Produce/Send');
+  const receipts = await reader.own(send);
+  expect(await reader.own(send)).toBe(receipts);
+  expect(await valuesOf(relevo, 'orders')).toEqual(['paid', 'sent']);
+});
+
 followGuide('docs/operating/security.md', async (reader) => {
   reader.install('grpcurl', `exec "${required(GRPCURL.name, GRPCURL.installation)[0]}" "$@"`);
   await reader.keepRunning('start');

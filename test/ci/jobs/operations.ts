@@ -29,6 +29,7 @@ export const OPERATIONS: readonly Job[] = [
   tests('long-operator-guides', [285, 0.6], 'long test/guides/{operators,console,deploying}', {
     about: [
       'docs/operating/{archive,console,erasure,failover,machines,production,security,zones}.md',
+      'docs/reference/grpc.md',
       '{deploy,packages/cli}/README.md',
       'packages/cli/src/commands/',
     ],

@@ -31,8 +31,6 @@ const ANSWERED = `answered() {
   wait $! || (($? == 124))
   cat printed
 }`;
-/** Stands for the id that the reader gets from InitProducerId. */
-const PRODUCER_ID = '2099302421';
 /** Runs the processor of the examples until it has written an output. */
 const UNTIL_INVOICE = `const running = $1;
 for await (const _ of relevo.consumer({ topics: ['invoices'], from: 'earliest' })) break;
@@ -172,11 +170,6 @@ async function shareWork(consume: string, produce: string): Promise<void> {
   }
 }
 
-function sendNumbered(block: string): void {
-  const [init, send] = block.split(/^(?=grpcurl)/m);
-  shell(send.replace(PRODUCER_ID, JSON.parse(shell(init)).producerId));
-}
-
 function missingFor(block: string): string | undefined {
   if (block.includes('grpcurl') && !hasGrpcurl()) return 'grpcurl, or Go to install it';
   return block.includes('kcat') && spawnSync('kcat', ['-V'], { env }).status !== 0
@@ -199,7 +192,6 @@ for (let at = 0; at < blocks.length; at++) {
   else if (block.startsWith('pkill')) await killBroker(block);
   else if (block.includes('--group billing')) await shareWork(block, blocks[++at][2]);
   else if (block.includes('--share')) assert.match(shell(block), /^welcome$/m);
-  else if (block.includes(PRODUCER_ID)) sendNumbered(block);
   else shell(block);
   if (block.includes('relevo broker ')) await untilHealthy();
 }
