@@ -1,7 +1,7 @@
 /** Measures systems in turn, and compares Relevo's figures with those of the others. */
 import Table from 'cli-table3';
 import { median, rounded, type Figures } from '../lib/figures.ts';
-import { writeJson, useOwnTmpdir } from '../lib/command.ts';
+import { countOf, writeJson, useOwnTmpdir } from '../lib/command.ts';
 import { pause } from '../lib/wait.ts';
 import { at, output } from './programs.ts';
 
@@ -44,13 +44,24 @@ interface Line {
   /** One value per round. */
   readonly relevo: readonly number[];
   readonly other: readonly number[];
-  /** The median of the rounds' ratios. */
+  /** For each set of clusters, the median of its rounds' ratios. */
+  readonly ratios: readonly number[];
+  /** The median of `ratios`. */
   readonly ratio: number;
   readonly bar: string;
+  /** How many times better than its bar the ratio is. It is below 1 if the bar is missed. */
+  readonly margin?: number;
   readonly isMet: boolean;
 }
 
+/** What one set of clusters has shown for one bar. */
+interface Result extends Pick<Line, 'row' | 'figure' | 'against' | 'relevo' | 'other' | 'ratio'> {
+  readonly bar: Bar;
+}
+
 interface Options {
+  /** The text of `--clusters N`. Default: 1. */
+  readonly clusters?: string | undefined;
   readonly json?: string | undefined;
   readonly strict: boolean;
   readonly quick: boolean;
@@ -80,20 +91,31 @@ export const shown = (figure: string, against: string): Bar => ({ against, figur
 /**
  * Runs `measure` and prints the comparison. Returns whether it has passed: `measure` returns true,
  * and with `strict` all bars are met.
+ *
+ * Two equal clusters can differ by more than the rounds on one of them do. So `clusters` repeats `measure`,
+ * which must then start its own clusters and end them.
  */
 export async function compared(
-  { json, strict, quick }: Options,
+  { clusters = '1', json, strict, quick }: Options,
   measure: (comparison: Comparison) => Promise<boolean>,
 ): Promise<boolean> {
+  const repeats = countOf('clusters', clusters, 100);
   useOwnTmpdir('peers');
-  const comparison = new Comparison(quick);
-  const isComplete = await measure(comparison).catch((error: unknown) => {
-    // The rounds before it are still worth printing.
-    console.error(error);
-    return false;
-  });
-  const lines = comparison.lines();
-  if (lines.length > 0) console.log(tableOf(lines));
+  const results: Result[][] = [];
+  let isComplete = true;
+  while (isComplete && results.length < repeats) {
+    if (repeats > 1) console.log(`fresh clusters, ${results.length + 1} of ${repeats}`);
+    const comparison = new Comparison(quick);
+    isComplete = await measure(comparison).catch((error: unknown) => {
+      // The rounds before it are still worth printing.
+      console.error(error);
+      return false;
+    });
+    results.push(comparison.results());
+  }
+  // Each repeat has the same results in the same order, but one that has failed may lack the last ones.
+  const lines = results[0].map((_, index) => lineOf(results.flatMap((own) => own[index] ?? [])));
+  if (lines.length > 0) console.log([tableOf(lines), ...extremesOf(lines)].join('\n'));
   writeJson(json, lines);
   return isComplete && (!strict || lines.every(({ isMet }) => isMet));
 }
@@ -133,7 +155,7 @@ export class Comparison {
     this.#rounds.set(row, [...(this.#rounds.get(row) ?? []), seen]);
   }
 
-  lines(): Line[] {
+  results(): Result[] {
     const all = [...this.#rounds];
     const roundsOf = (row?: string): Round[] | undefined =>
       all.find(([{ name }]) => name === row)?.[1];
@@ -142,7 +164,7 @@ export class Comparison {
         .map((bar) =>
           this.#isQuick && !(bar.against in row.runs) ? { ...bar, ratio: undefined } : bar,
         )
-        .map((bar) => lineOf(row, bar, rounds, roundsOf(bar.otherRow))),
+        .map((bar) => resultOf(row, bar, rounds, roundsOf(bar.otherRow))),
     );
   }
 }
@@ -160,7 +182,7 @@ function print(title: string, row: Row, seen: Round): void {
   }
 }
 
-function lineOf(row: Row, bar: Bar, rounds: readonly Round[], otherRounds = rounds): Line {
+function resultOf(row: Row, bar: Bar, rounds: readonly Round[], otherRounds = rounds): Result {
   const { system: judged, figure, otherFigure = figure, ratio: limit } = bar;
   const name = judged === undefined ? row.name : `${row.name} (${judged})`;
   const relevo = rounds.map((seen) => at(seen[judged ?? 'Relevo'] ?? {}, figure));
@@ -170,28 +192,71 @@ function lineOf(row: Row, bar: Bar, rounds: readonly Round[], otherRounds = roun
     .map((figures) => at(figures, otherFigure));
   const ratio = median(relevo.map((value, round) => value / (other[round] ?? NaN)));
   const against = bar.otherRow ?? bar.otherFigure ?? bar.against;
-  const line = { row: name, figure, against, relevo, other, ratio };
-  if (limit === undefined) return { ...line, bar: '', isMet: true };
-  return bar.isMost === true
-    ? { ...line, bar: `≤ ${limit}`, isMet: ratio <= limit }
-    : { ...line, bar: `≥ ${limit}`, isMet: ratio >= limit };
+  return { row: name, figure, against, relevo, other, ratio, bar };
 }
 
+/** Joins what each set of clusters has shown for the same bar. */
+function lineOf(results: readonly Result[]): Line {
+  const [{ row, figure, against, bar }] = results;
+  const ratios = results.map(({ ratio }) => ratio);
+  const line = {
+    row,
+    figure,
+    against,
+    relevo: results.flatMap(({ relevo }) => relevo),
+    other: results.flatMap(({ other }) => other),
+    ratios,
+    ratio: median(ratios),
+  };
+  if (bar.ratio === undefined) return { ...line, bar: '', isMet: true };
+  const [sign, margin] =
+    bar.isMost === true ? ['≤', bar.ratio / line.ratio] : ['≥', line.ratio / bar.ratio];
+  return { ...line, bar: `${sign} ${bar.ratio}`, margin, isMet: margin >= 1 };
+}
+
+const rangeOf = (ratios: readonly number[]): string =>
+  `${Math.min(...ratios).toFixed(2)}–${Math.max(...ratios).toFixed(2)}`;
+
 function tableOf(lines: readonly Line[]): string {
+  const ratioHead = lines[0].ratios.length > 1 ? 'ratio (by cluster)' : 'ratio';
   const table = new Table({
-    head: ['median (least–most)', 'Relevo', 'other', '', 'ratio', 'bar', ''],
+    head: ['median (least–most)', 'Relevo', 'other', '', ratioHead, 'bar', ''],
   });
   const spread = (list: readonly number[]): string =>
     `${rounded(median(list))} (${rounded(Math.min(...list))}–${rounded(Math.max(...list))})`;
-  for (const { row, figure, against, relevo, other, ratio, bar, isMet } of lines) {
+  for (const { row, figure, against, relevo, other, ratios, ratio, bar, isMet } of lines) {
     const verdict = isMet ? 'met' : 'missed';
+    const ratioText = ratio.toFixed(2) + (ratios.length > 1 ? ` (${rangeOf(ratios)})` : '');
     table.push([
       `${row} ${figure}`,
       spread(relevo),
-      ...(other.length === 0 ? ['', '', ''] : [spread(other), against, ratio.toFixed(2)]),
+      ...(other.length === 0 ? ['', '', ''] : [spread(other), against, ratioText]),
       bar,
       bar === '' ? '' : verdict,
     ]);
   }
   return table.toString();
+}
+
+/** Names the line that does worst by its bar against each other system, and the one whose clusters differ most. */
+function extremesOf(lines: readonly Line[]): string[] {
+  const barred = lines
+    .filter(({ margin }) => margin !== undefined)
+    .toSorted((a, b) => Number(a.margin) - Number(b.margin));
+  const worst = barred
+    .filter((line) => line === barred.find(({ against }) => against === line.against))
+    .map(
+      ({ row, figure, against, ratio, bar }) =>
+        `worst row against ${against}: ${row} ${figure}, ${ratio.toFixed(2)} (bar ${bar})`,
+    );
+  const widthOf = ({ ratios }: Line): number => Math.max(...ratios) / Math.min(...ratios);
+  const widest = lines
+    .filter((line) => widthOf(line) > 1)
+    .toSorted((a, b) => widthOf(b) - widthOf(a))
+    .slice(0, 1)
+    .map(
+      ({ row, figure, against, ratios }) =>
+        `widest spread between clusters: ${row} ${figure} against ${against}, ${rangeOf(ratios)}`,
+    );
+  return [...worst, ...widest];
 }

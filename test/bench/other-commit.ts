@@ -6,12 +6,17 @@ import { ROOT } from '../lib/paths.ts';
 import { atExit } from '../lib/at-exit.ts';
 import { output } from './programs.ts';
 
-/** The folder for `--before COMMIT|DIR`. A folder must be built already. */
+const built = new Map<string, string>();
+
+/** The folder for `--before COMMIT|DIR`. A folder must be built already, and a commit is built once. */
 export async function workspaceOf(before: string | undefined): Promise<string | undefined> {
   if (before === undefined) return undefined;
   if (existsSync(resolve(before, 'packages/cli'))) return resolve(before);
-  console.log(`building ${before} …`);
-  return buildCommit(before);
+  if (!built.has(before)) {
+    console.log(`building ${before} …`);
+    built.set(before, await buildCommit(before));
+  }
+  return built.get(before);
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- peers [--quick] [--rounds N] [--warm-ups N] [--only ROW,…] [--json FILE]
+ * `npm run bench -- peers [--quick] [--rounds N] [--clusters N] [--warm-ups N] [--only ROW,…] [--json FILE]
  * [--strict] [--required] [--before COMMIT|DIR] [--systems sdk,java,os,kafka,fsync]
  * [--headline] [--warm-tools] [--commits-per-s 500] [--gib 20]`
  *

@@ -30,6 +30,7 @@ export const { values: options } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
     rounds: { type: 'string' },
+    clusters: { type: 'string' },
     'warm-ups': { type: 'string' },
     only: { type: 'string' },
     json: { type: 'string' },
