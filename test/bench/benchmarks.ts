@@ -11,6 +11,7 @@ export const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boo
   ['compaction', () => import('./compaction.ts')],
   ['recovery', () => import('./recovery.ts')],
   ['peers', () => import('./peers.ts')],
+  ['everyday', () => import('./everyday/everyday.ts')],
   ['chart', () => import('./chart.ts')],
   ['sdk', () => import('./sdk/sdk.ts')],
   ['groups', () => import('./groups.ts')],

@@ -4,6 +4,7 @@ import { assert } from '@relevo/base/assert';
 import type { Figures } from '../../lib/figures.ts';
 import { LineProcess } from '../../lib/line-process.ts';
 import { ROOT } from '../../lib/paths.ts';
+import { startNatsCluster } from '../../lib/servers/nats.ts';
 import type { Row, Run } from '../comparison.ts';
 import { QUICK_JVM, type KafkaCluster } from '../kafka.ts';
 import { RelevoSystem } from './relevo-system.ts';
@@ -58,6 +59,16 @@ export class Stage {
       await system.cluster.destroy();
     });
     return system;
+  }
+
+  /** `jetstream`: settings for that section of the servers' configuration. */
+  async startNats(jetstream: object): Promise<{ pids: number[]; addresses: string[] }> {
+    const { ports, daemons } = await startNatsCluster(undefined, jetstream);
+    this.#ends.push(async () => void (await Promise.all(daemons.map((daemon) => daemon.kill()))));
+    return {
+      pids: daemons.flatMap((daemon) => daemon.pid() ?? []),
+      addresses: ports.map((port) => `127.0.0.1:${port}`),
+    };
   }
 
   async startJava(main: string, ...args: string[]): Promise<LineProcess> {

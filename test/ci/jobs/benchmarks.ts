@@ -4,15 +4,17 @@ import { BROKERS, job } from './rows.ts';
 
 const SHARED = 'test/bench/{main,benchmarks,comparison,programs,systems,kafka}.ts';
 
+/** `runs`: each is the name of a benchmark, perhaps with options. */
 function benchmarks(
   name: string,
   cost: readonly [number, Job['cores']],
-  names: readonly string[],
+  runs: readonly string[],
   { about = [], needs = [] }: Partial<Job>,
 ): Job {
-  const command = names.map((each) => `npm run bench -- ${each} --quick`).join(' && ');
+  const names = new Set(runs.map((each) => each.split(' ')[0]));
+  const command = runs.map((each) => `npm run bench -- ${each} --quick`).join(' && ');
   return job(`bench-${name}`, cost, command, {
-    about: [SHARED, `test/bench/{${names.join()}}`, ...about],
+    about: [SHARED, `test/bench/{${[...names].join()}}`, ...about],
     needs,
     covers: [...BROKERS, 'test/bench'],
   });
@@ -35,6 +37,10 @@ export const BENCHMARKS: readonly Job[] = [
     needs: ['java'],
   }),
   benchmarks('failover', [60, 1.5], ['failover'], {}),
+  benchmarks('everyday', [80, 1], ['everyday --systems relevo,os,nats,nats-sync --clusters 2'], {
+    about: ['test/bench/peers/{cost,stage,relevo-system}.ts', 'test/lib/servers/nats.ts'],
+    needs: ['go'],
+  }),
   benchmarks('wide', [35, 0.8], ['wide'], { needs: ['python'] }),
   benchmarks('overload', [200, 'all'], ['overload'], {
     about: ['packages/services/src/core/{overloads,produce-window}'],

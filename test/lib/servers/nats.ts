@@ -6,8 +6,8 @@ import { fromGoProxy, installed } from '../../interop/install.ts';
 import { freePorts } from '../ports.ts';
 import { startDaemon } from './daemon.ts';
 
-/** `settingsOf`: added to the configuration of a server. The first is 0. */
-export async function startNatsCluster(settingsOf?: (at: number) => object) {
+/** `settingsOf`: added to the configuration of a server. The first is 0. `jetstream`: added to that section. */
+export async function startNatsCluster(settingsOf?: (at: number) => object, jetstream = {}) {
   const nats = installed(
     'nats-server',
     fromGoProxy('github.com/nats-io/nats-server/v2', 'v2.12.1', []),
@@ -20,7 +20,7 @@ export async function startNatsCluster(settingsOf?: (at: number) => object) {
     const settings = {
       server_name: `n${at}`,
       listen: `127.0.0.1:${port}`,
-      jetstream: { store_dir: home },
+      jetstream: { store_dir: home, ...jetstream },
       cluster: {
         name: 'bench',
         listen: `127.0.0.1:${routes[at]}`,
