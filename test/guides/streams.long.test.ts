@@ -31,12 +31,6 @@ async function driven(reader, text: string, result = '', variables = {}) {
 }
 
 async function runSteps(reader): Promise<void> {
-  const invoices = await driven(reader, "to('invoices'");
-  await invoices.send('in', { value: ORDER, headers: { source: 'web' } });
-  const [invoice] = invoices.read('invoices');
-  expect(invoice.timestamp).toBe(ORDER.paidAt);
-  expect(invoice.headers).toEqual({ source: 'web', tenant: 'a' });
-
   const service = createServer((_, response) => response.end('"shipped"')).listen(0, '127.0.0.1');
   onTestFinished(() => service.close().closeAllConnections());
   await once(service, 'listening');
@@ -51,9 +45,22 @@ async function runSteps(reader): Promise<void> {
 }
 
 followGuide('docs/reference/streams.md', async (reader) => {
+  const invoices = await driven(reader, "to('invoices'");
+  await invoices.send('in', { value: ORDER, headers: { source: 'web' } });
+  const [invoice] = invoices.read('invoices');
+  expect(invoice.timestamp).toBe(ORDER.paidAt);
+  expect(invoice.headers).toEqual({ source: 'web', tenant: 'a' });
+
   const sums = await driven(reader, 'Decimal', 'revenue.toStream().map(String)', { Decimal });
   await sums.send('in', [{ value: ORDER }, { value: ORDER }]);
   expect(sums.read('out').at(-1).value).toBe('10');
+
+  const prices = await driven(reader, 'globalTable', 'priced');
+  await prices.send('products', { key: 'tea', value: { price: 3 } });
+  await prices.send('in', { value: ORDER });
+  expect(prices.read('out')).toMatchObject([{ value: { ...ORDER, price: 3 } }]);
+
+  await runPlainRule(reader);
 });
 
 /** The reader's own class, which JSON would not keep. */
@@ -81,11 +88,6 @@ async function runJoins(reader): Promise<void> {
   expect(joins.read('orders-to-ship')).toMatchObject([
     { value: { ...ORDER, payment: { cents: 500 }, email: 'anna@example.com' } },
   ]);
-
-  const prices = await driven(reader, 'globalTable', 'priced');
-  await prices.send('products', { key: 'tea', value: { price: 3 } });
-  await prices.send('in', { value: ORDER });
-  expect(prices.read('out')).toMatchObject([{ value: { ...ORDER, price: 3 } }]);
 }
 
 function countingViews(app = streams({ id: 'shop' })) {
@@ -99,7 +101,7 @@ function countingViews(app = streams({ id: 'shop' })) {
   return app;
 }
 
-async function runOptions(reader): Promise<void> {
+async function runPlainRule(reader): Promise<void> {
   const plain = testDriver(countingViews(await reader.excerpt('lateness', {}, 'app')), {
     partitions: 1,
   });
@@ -108,7 +110,9 @@ async function runOptions(reader): Promise<void> {
   expect(plain.read('late')).toHaveLength(1);
   await plain.send('clicks', { ...clickAt(190), value: 'end' });
   expect(plain.read('views-per-minute')).toHaveLength(2);
+}
 
+async function runOptions(reader): Promise<void> {
   const careful = testDriver(countingViews(await reader.excerpt('onError', {}, 'app')));
   await careful.send('clicks', { value: Buffer.from('{') });
   expect(careful.metrics().recordsFailed).toBe(1);

@@ -1,4 +1,4 @@
-/** The limits of the HTTP API. docs/programming/http.md lists them. */
+/** The limits of the HTTP API. docs/reference/http.md lists them. */
 const MIB = 1024 * 1024;
 
 /** The size limit of a request body with records. `BODY_BYTES_MAX` applies to all other bodies. */

@@ -5,7 +5,7 @@
 
 /**
  * How many offsets before the origin are scanned. The first subscribers wait for the scan, so it
- * cannot cover a log of any length. docs/programming/mqtt.md names this number.
+ * cannot cover a log of any length. docs/reference/mqtt.md names this number.
  */
 const LOOK_BACK_OFFSETS = 100_000;
 
