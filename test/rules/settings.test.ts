@@ -7,14 +7,14 @@ import {
   SHARE_ROWS,
   checkGroupSetting,
   describeGroupSettings,
-} from '@relevo/controller/group-config';
-import { SETTINGS_WITHOUT_EFFECT } from '@relevo/controller/settings-without-effect';
+} from '@relevo/controller/settings/group-config';
+import { SETTINGS_WITHOUT_EFFECT } from '@relevo/controller/settings/settings-without-effect';
 import {
   TOPIC_SETTING_NAMES,
   checkTopicSetting,
   describeTopicSettings,
   topicSettingText,
-} from '@relevo/controller/topic-config';
+} from '@relevo/controller/settings/topic-config';
 import { ConfigError, SETTING_ROWS, resolveConfig } from '@relevo/node/config/node-config';
 import { textOf } from '@relevo/node/config/setting-descriptions';
 import { format } from 'oxfmt';

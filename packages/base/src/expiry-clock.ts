@@ -1,7 +1,7 @@
 /**
  * Tells up to what time things may expire by age. Whatever deletes by age asks this clock, and not
  * `Clock.wallMs`. The two agree, except after a gap of more than a day, which may be a mistake of
- * all clocks: then this one stands still for a while. See `controller/src/expiry-pause.ts`.
+ * all clocks: then this one stands still for a while. See `controller/src/cluster/expiry-pause.ts`.
  */
 export interface ExpiryClock {
   /** The expiry time, in ms since 1970. It is never after the wall clock, and is no timestamp. */

@@ -7,9 +7,9 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Activate, ClusterDefaults, Decision, Nothing } from './commands.ts';
-import { changePartition, conditionsOf, rulesOf } from './elections.ts';
-import { levelRecords } from './feature-commands.ts';
-import { METADATA_VERSION, MOVES_LEVEL, UNDO_LEVEL } from './features.ts';
+import { changePartition, conditionsOf, rulesOf } from './leaders/elections.ts';
+import { levelRecords } from './cluster/feature-commands.ts';
+import { METADATA_VERSION, MOVES_LEVEL, UNDO_LEVEL } from './cluster/features.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';

@@ -14,9 +14,9 @@ import type {
 } from '@relevo/base/ids';
 import type { Actor } from '@relevo/base/rights';
 import type { Timeline } from '@relevo/domain/timeline';
-import type { FeatureLevels, SupportedFeatures } from './features.ts';
+import type { FeatureLevels, SupportedFeatures } from './cluster/features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
-import type { AlterMirror, CommitCheckpoints } from './mirror-changes.ts';
+import type { AlterMirror, CommitCheckpoints } from './mirrors/mirror-changes.ts';
 import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from './parts/archive.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
@@ -26,7 +26,7 @@ import type { SecurityChange } from './parts/security.ts';
 import type { LastRun } from './parts/expiry.ts';
 import type { MetadataRecord } from './records.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
-import type { TopicSettings } from './topic-config.ts';
+import type { TopicSettings } from './settings/topic-config.ts';
 
 /**
  * The defaults in the active controller's configuration. They are used to turn commands into

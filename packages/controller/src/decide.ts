@@ -4,7 +4,7 @@
  * Timeouts are tracked elsewhere (`sessions.ts`, `hand-back.ts`), and arrive here as commands.
  */
 import { decideActivation } from './activation.ts';
-import { decideChangeArchive, decideCommitPointers } from './archive-commands.ts';
+import { decideChangeArchive, decideCommitPointers } from './archive/archive-commands.ts';
 import {
   decideAlterBalancer,
   decideDecommission,
@@ -15,34 +15,34 @@ import {
   decideRegistration,
   decideShutdown,
   decideUnfence,
-} from './broker-commands.ts';
+} from './brokers/broker-commands.ts';
 import type { AnswerOf, ClusterDefaults, CommandKind, CommandOf, Decision } from './commands.ts';
-import { decideRemoval } from './broker-removal.ts';
-import { decideAlterBrokerSettings } from './broker-setting-commands.ts';
-import { decideClaim } from './claims.ts';
-import { decideDegradation } from './degradation.ts';
-import { decideNoteRun } from './expiry-pause.ts';
-import { decideFinalizeFeatures } from './feature-commands.ts';
-import { decideElectFirst } from './first-elections.ts';
-import { decideAlterGroupConfig } from './group-commands.ts';
+import { decideRemoval } from './brokers/broker-removal.ts';
+import { decideAlterBrokerSettings } from './settings/broker-setting-commands.ts';
+import { decideClaim } from './cluster/claims.ts';
+import { decideDegradation } from './brokers/degradation.ts';
+import { decideNoteRun } from './cluster/expiry-pause.ts';
+import { decideFinalizeFeatures } from './cluster/feature-commands.ts';
+import { decideElectFirst } from './leaders/first-elections.ts';
+import { decideAlterGroupConfig } from './settings/group-commands.ts';
 import type { ClusterImage } from './image.ts';
-import { decideElectPreferred, decideHandBack } from './leader-commands.ts';
-import { decideAlterMirror, decideCommitCheckpoints } from './mirror-commands.ts';
-import { decideAlterMoves } from './move-commands.ts';
-import { decideAlterPartitions, decideReportReplicas } from './partition-commands.ts';
-import { decideAllocateProducerIds } from './producer-id-commands.ts';
-import { decideSetReplicationFactor } from './replication-factor.ts';
-import { decideRestoreFromPoint } from './restore-commands.ts';
+import { decideElectPreferred, decideHandBack } from './leaders/leader-commands.ts';
+import { decideAlterMirror, decideCommitCheckpoints } from './mirrors/mirror-commands.ts';
+import { decideAlterMoves } from './moves/move-commands.ts';
+import { decideAlterPartitions, decideReportReplicas } from './leaders/partition-commands.ts';
+import { decideAllocateProducerIds } from './cluster/producer-id-commands.ts';
+import { decideSetReplicationFactor } from './moves/replication-factor.ts';
+import { decideRestoreFromPoint } from './archive/restore-commands.ts';
 import { decideAlterSchemas } from './schemas/schema-commands.ts';
-import { decideAlterSecurity } from './security-commands.ts';
+import { decideAlterSecurity } from './cluster/security-commands.ts';
 import type { Sweep } from './sweep.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
   decideCreateTopic,
   decideDeleteTopic,
-} from './topic-commands.ts';
-import { decidePurgeTopic, decideRestoreTopic } from './undo-commands.ts';
+} from './topics/topic-commands.ts';
+import { decidePurgeTopic, decideRestoreTopic } from './topics/undo-commands.ts';
 
 type Deciders = {
   readonly [Kind in CommandKind]: (

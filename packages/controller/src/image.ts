@@ -6,7 +6,7 @@ import { NO_BROKER, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import type { BrokerImage } from './parts/brokers.ts';
 import type { PartitionImage } from './parts/partitions.ts';
-import type { HiddenTopic, LiveTopic, StoredTopic } from './topic-image.ts';
+import type { HiddenTopic, LiveTopic, StoredTopic } from './metadata/topic-image.ts';
 import { FIELDS } from './records.ts';
 import type { MetadataState } from './records.ts';
 

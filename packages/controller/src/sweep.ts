@@ -4,13 +4,13 @@
  * Raft election.
  */
 import type { ClusterDefaults } from './commands.ts';
-import { changePartition, rulesOf } from './elections.ts';
-import type { Conditions, PartitionChange } from './elections.ts';
+import { changePartition, rulesOf } from './leaders/elections.ts';
+import type { Conditions, PartitionChange } from './leaders/elections.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { MetadataRecord } from './records.ts';
-import { topicSettings } from './topic-config.ts';
-import type { TopicSettings } from './topic-config.ts';
+import { topicSettings } from './settings/topic-config.ts';
+import type { TopicSettings } from './settings/topic-config.ts';
 
 /** A scan over all partitions pauses after each batch of this many topics and partitions, to let other work run. */
 const SWEEP_SLICE = 4_000;

@@ -1,7 +1,7 @@
-import { SUPPORTED_FEATURES, highestLevels } from '#compiled/features';
-import { imageHash } from '#compiled/image-hash';
+import { SUPPORTED_FEATURES, highestLevels } from '#compiled/cluster/features';
+import { imageHash } from '#compiled/metadata/image-hash';
 import { difference } from '#compiled/replay';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';
 

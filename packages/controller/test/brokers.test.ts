@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import type { RegisterBroker } from '#compiled/commands';
-import { leadershipsToMove } from '#compiled/broker-commands';
+import { leadershipsToMove } from '#compiled/brokers/broker-commands';
 import { decide } from '#compiled/decide';
 import { isEligible } from '#compiled/image';
-import { violationsOf } from '#compiled/invariants';
+import { violationsOf } from '#compiled/metadata/invariants';
 import { replay } from '#compiled/replay';
 import { logIndex, term } from '@relevo/base/ids';
 import { Cluster, DEFAULTS, id, ids, registration } from './cluster.ts';

@@ -1,5 +1,5 @@
-import { decideClaim, subjectsOf } from '#compiled/claims';
-import { CLAIMS_LEVEL, METADATA_VERSION } from '#compiled/features';
+import { decideClaim, subjectsOf } from '#compiled/cluster/claims';
+import { CLAIMS_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
 import { CLAIMS_KEPT } from '#compiled/parts/claims';
 import { replay } from '#compiled/replay';

@@ -16,12 +16,12 @@ import type {
 import { decide } from '#compiled/decide';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
-import { SUPPORTED_FEATURES } from '#compiled/features';
-import { regressionsOf, violationsOf } from '#compiled/invariants';
+import { SUPPORTED_FEATURES } from '#compiled/cluster/features';
+import { regressionsOf, violationsOf } from '#compiled/metadata/invariants';
 import type { MetadataRecord } from '#compiled/records';
 import { replay } from '#compiled/replay';
 import type { MetadataDelta } from '#compiled/replay';
-import { TOPIC_DEFAULTS } from '#compiled/topic-config';
+import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 
 export const DEFAULTS: ClusterDefaults = {
   partitions: 1,

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { BY_OPERATOR } from '#compiled/degradation';
-import { DEGRADATION_LEVEL, METADATA_VERSION } from '#compiled/features';
-import { imageHash } from '#compiled/image-hash';
+import { BY_OPERATOR } from '#compiled/brokers/degradation';
+import { DEGRADATION_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
+import { imageHash } from '#compiled/metadata/image-hash';
 import type { Degradation } from '#compiled/parts/brokers';
-import { SlowBrokers } from '#compiled/slow-brokers';
-import type { Latencies } from '#compiled/slow-brokers';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { SlowBrokers } from '#compiled/brokers/slow-brokers';
+import type { Latencies } from '#compiled/brokers/slow-brokers';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { Cluster, id, ids } from './cluster.ts';
 
 const SLOW: Degradation = { cause: 'disk', reason: 'slow', usualMs: 2, probationMs: 10_000 };

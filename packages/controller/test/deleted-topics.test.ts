@@ -1,6 +1,6 @@
-import { DELETED_TOPICS_MAX, DeletedTopics } from '#compiled/deleted-topics';
-import { imageHash } from '#compiled/image-hash';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { DELETED_TOPICS_MAX, DeletedTopics } from '#compiled/metadata/deleted-topics';
+import { imageHash } from '#compiled/metadata/image-hash';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { describe, expect, test } from 'vitest';
 import { Cluster, creation, topicId } from './cluster.ts';
 

@@ -1,6 +1,6 @@
 import { NO_BROKER } from '@relevo/base/ids';
-import { electLeader } from '#compiled/elections';
-import type { BrokerCondition } from '#compiled/elections';
+import { electLeader } from '#compiled/leaders/elections';
+import type { BrokerCondition } from '#compiled/leaders/elections';
 import { describe, expect, test } from 'vitest';
 import { id, ids } from './cluster.ts';
 

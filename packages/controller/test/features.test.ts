@@ -1,10 +1,10 @@
 /** Feature levels: finalized when all nodes support them, and required from then on. */
 import { describe, expect, test } from 'vitest';
-import { commonLevels, unsupportedLevel } from '#compiled/features';
-import type { FeatureLevels, SupportedFeatures } from '#compiled/features';
+import { commonLevels, unsupportedLevel } from '#compiled/cluster/features';
+import type { FeatureLevels, SupportedFeatures } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
-import { imageHash } from '#compiled/image-hash';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { imageHash } from '#compiled/metadata/image-hash';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { Cluster } from './cluster.ts';
 
 const supports = (max: number): SupportedFeatures =>

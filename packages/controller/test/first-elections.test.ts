@@ -2,8 +2,8 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import { isNeverLed } from '#compiled/image';
 import type { LiveTopic } from '#compiled/image';
-import { imageHash } from '#compiled/image-hash';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { imageHash } from '#compiled/metadata/image-hash';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { describe, expect, test } from 'vitest';
 import { Cluster, DEFAULTS, ids, topicId } from './cluster.ts';
 

@@ -1,9 +1,13 @@
 import type { AlterGroupConfig } from '#compiled/commands';
-import { METADATA_VERSION, OWNERS_LEVEL, SHARE_GROUPS_LEVEL } from '#compiled/features';
-import { GROUPS_WITH_SETTINGS_MAX } from '#compiled/group-commands';
-import { SHARE_DEFAULTS, describeGroupSettings, shareSettingsOf } from '#compiled/group-config';
-import { imageHash } from '#compiled/image-hash';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { METADATA_VERSION, OWNERS_LEVEL, SHARE_GROUPS_LEVEL } from '#compiled/cluster/features';
+import { GROUPS_WITH_SETTINGS_MAX } from '#compiled/settings/group-commands';
+import {
+  SHARE_DEFAULTS,
+  describeGroupSettings,
+  shareSettingsOf,
+} from '#compiled/settings/group-config';
+import { imageHash } from '#compiled/metadata/image-hash';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { expect, test } from 'vitest';
 import { Cluster } from './cluster.ts';
 

@@ -1,4 +1,4 @@
-import { LayeredMap } from '#compiled/layered-map';
+import { LayeredMap } from '#compiled/metadata/layered-map';
 import { expect, test } from 'vitest';
 
 test.each([1, 2, 3])(

@@ -1,9 +1,9 @@
 /** Replicas move (KIP-455). `Cluster.show` explains the notation. */
 import { brokerId } from '@relevo/base/ids';
 import type { AlterMoves, SetReplicationFactor } from '#compiled/commands';
-import { HandBackSchedule, DEFAULT_HAND_BACK } from '#compiled/hand-back';
-import { minInSyncOf, targetOf } from '#compiled/moves';
-import { TOPIC_DEFAULTS } from '#compiled/topic-config';
+import { HandBackSchedule, DEFAULT_HAND_BACK } from '#compiled/leaders/hand-back';
+import { minInSyncOf, targetOf } from '#compiled/moves/moves';
+import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 import { describe, expect, test } from 'vitest';
 import { Cluster, DEFAULTS, ids } from './cluster.ts';
 

@@ -1,4 +1,4 @@
-import { placeReplicas } from '#compiled/placement';
+import { placeReplicas } from '#compiled/topics/placement';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { BrokerId } from '@relevo/base/ids';

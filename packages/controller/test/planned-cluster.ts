@@ -2,11 +2,11 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { EVEN, plan } from '#compiled/balancer/plan';
 import type { Plan, PlanRequest } from '#compiled/balancer/plan';
-import type { ClusterLoad } from '#compiled/cluster-load';
+import type { ClusterLoad } from '#compiled/brokers/cluster-load';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { BrokerImage, ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
 import { neverLed } from '#compiled/parts/partitions';
-import { placeReplicas } from '#compiled/placement';
+import { placeReplicas } from '#compiled/topics/placement';
 import { id, ids, topicId } from './cluster.ts';
 
 export const MIB = 2 ** 20;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { expiredPoints } from '../src/point-expiry.ts';
+import { expiredPoints } from '../src/archive/point-expiry.ts';
 
 const MINUTE_MS = 60_000;
 const WEEK = 7 * 24 * 60;

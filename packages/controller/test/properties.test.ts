@@ -1,12 +1,12 @@
 /** For any sequence of commands, the invariants hold and all nodes get the same image. */
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import { ApiError } from '@relevo/base/errors';
-import { SUPPORTED_FEATURES, highestLevels } from '#compiled/features';
+import { SUPPORTED_FEATURES, highestLevels } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { PartitionImage } from '#compiled/image';
-import { imageHash } from '#compiled/image-hash';
+import { imageHash } from '#compiled/metadata/image-hash';
 import { replay } from '#compiled/replay';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Cluster, creation, ids, topicId } from './cluster.ts';

@@ -1,9 +1,9 @@
 /** `min.insync.racks` and `leader.preferred.racks`. `Cluster.show` explains the notation. */
 import { reasonsNotToStop } from '#compiled/balancer/can-stop';
 import { checkDecommission } from '#compiled/balancer/decommission';
-import { DEFAULT_HAND_BACK, HandBackSchedule } from '#compiled/hand-back';
-import { progressOfMoves } from '#compiled/move-progress';
-import { TOPIC_DEFAULTS } from '#compiled/topic-config';
+import { DEFAULT_HAND_BACK, HandBackSchedule } from '#compiled/leaders/hand-back';
+import { progressOfMoves } from '#compiled/moves/move-progress';
+import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 import { describe, expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';
 import { PlannedCluster } from './planned-cluster.ts';

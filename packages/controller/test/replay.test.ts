@@ -1,10 +1,10 @@
 import { logIndex, term } from '@relevo/base/ids';
 import { decide } from '#compiled/decide';
 import { EMPTY_IMAGE } from '#compiled/image';
-import { imageHash } from '#compiled/image-hash';
+import { imageHash } from '#compiled/metadata/image-hash';
 import { difference, replay, fullDelta } from '#compiled/replay';
 import type { MetadataDelta } from '#compiled/replay';
-import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
+import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { describe, expect, test } from 'vitest';
 import { Cluster, DEFAULTS, ids } from './cluster.ts';
 

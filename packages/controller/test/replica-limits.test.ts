@@ -1,5 +1,5 @@
-import { METADATA_VERSION, MOVES_LEVEL } from '#compiled/features';
-import { targetOf } from '#compiled/moves';
+import { METADATA_VERSION, MOVES_LEVEL } from '#compiled/cluster/features';
+import { targetOf } from '#compiled/moves/moves';
 import { ApiError } from '@relevo/base/errors';
 import { expect, test } from 'vitest';
 import { Cluster, DEFAULTS, creation, id, ids } from './cluster.ts';

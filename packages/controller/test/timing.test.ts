@@ -1,7 +1,7 @@
 import { brokerEpoch, logIndex } from '@relevo/base/ids';
-import { DEFAULT_HAND_BACK, HandBackSchedule } from '#compiled/hand-back';
-import { BrokerSessions } from '#compiled/sessions';
-import type { Heartbeat } from '#compiled/sessions';
+import { DEFAULT_HAND_BACK, HandBackSchedule } from '#compiled/leaders/hand-back';
+import { BrokerSessions } from '#compiled/brokers/sessions';
+import type { Heartbeat } from '#compiled/brokers/sessions';
 import { difference } from '#compiled/replay';
 import { describe, expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';

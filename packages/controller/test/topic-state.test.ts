@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { decideAction, isFrozenRefusal, refusalByState } from '#compiled/topic-state';
+import { decideAction, isFrozenRefusal, refusalByState } from '#compiled/topics/topic-state';
 import { Cluster } from './cluster.ts';
 
 const [[, ...ACTIONS], ...ROWS] = `

@@ -13,7 +13,7 @@ import {
   minInSync,
   checkTopicSetting,
   topicSettings,
-} from '#compiled/topic-config';
+} from '#compiled/settings/topic-config';
 import { describe, expect, test } from 'vitest';
 import { Cluster, DEFAULTS, creation, ids, topicId } from './cluster.ts';
 

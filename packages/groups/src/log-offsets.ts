@@ -6,7 +6,7 @@ import type { Clock, Random } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { whyNoLeader } from '@relevo/controller/no-leader';
+import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { OffsetLookUp } from '@relevo/node/peers/leaders';
 import type { ReadEnd } from '@relevo/replicas/partition-io';
 import { LeaderOffsets } from '@relevo/services/relay/leader-offsets';

@@ -1,13 +1,13 @@
 /** Settings as clients of the Kafka protocol see them. */
-import type { DescribedGroupSetting } from '@relevo/controller/group-config';
-import type { DescribedSetting, SettingSource } from '@relevo/controller/topic-config';
+import type { DescribedGroupSetting } from '@relevo/controller/settings/group-config';
+import type { DescribedSetting, SettingSource } from '@relevo/controller/settings/topic-config';
 import { describeConfigsSynonym } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { DescribeConfigsResourceResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { Scope } from '@relevo/node/config/setting-types';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { KAFKA_NO_LIMIT } from '@relevo/node/config/setting-checks';
 import type { SourcedValue } from '@relevo/node/config/setting-descriptions';
-import { topicSettingText } from '@relevo/controller/topic-config';
+import { topicSettingText } from '@relevo/controller/settings/topic-config';
 import { shareGroupRows } from '@relevo/node/config/share-group-config';
 
 export type ConfigEntry = DescribeConfigsResourceResult;

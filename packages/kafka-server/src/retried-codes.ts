@@ -5,7 +5,7 @@
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { isFrozenRefusal } from '@relevo/controller/topic-state';
+import { isFrozenRefusal } from '@relevo/controller/topics/topic-state';
 import type { Refusal } from '@relevo/services/core/topics';
 import { errorNumber } from './error-numbers.ts';
 

@@ -8,7 +8,7 @@ import type { Method, Principal } from '@relevo/base/ports';
 import type { Acl, Actor } from '@relevo/base/rights';
 import type { CreateTopic } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
 import type { AccessRule } from '@relevo/controller/parts/security';
 import type { SchemaChange, SubjectCopy } from '@relevo/controller/schemas/schema-commands';
 import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';

@@ -11,14 +11,14 @@ import {
   METADATA_VERSION,
   hasTimelines,
   levelOf,
-} from '@relevo/controller/features';
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { MirrorChange, TopicTransition } from '@relevo/controller/mirror-changes';
-import { NO_CUT } from '@relevo/controller/mirror-moments';
-import { FOLLOWED_SETTINGS } from '@relevo/controller/mirror-rules';
+import type { MirrorChange, TopicTransition } from '@relevo/controller/mirrors/mirror-changes';
+import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
+import { FOLLOWED_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
-import type { LiveTopic } from '@relevo/controller/topic-image';
+import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import { isPassing, problemOf } from '@relevo/domain/passing-states';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';

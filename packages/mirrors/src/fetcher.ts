@@ -4,7 +4,7 @@ import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { isCompacted } from '@relevo/controller/topic-config';
+import { isCompacted } from '@relevo/controller/settings/topic-config';
 import { passing } from '@relevo/domain/passing-states';
 import { isPaused } from './link.ts';
 import type { Link } from './link.ts';

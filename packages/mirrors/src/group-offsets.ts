@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
-import { hasTimelines } from '@relevo/controller/features';
+import { hasTimelines } from '@relevo/controller/cluster/features';
 import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { Entry } from '@relevo/coordination/carried/entries';

@@ -13,7 +13,7 @@ import {
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/controller/topic-image';
+import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsets, SourceGroup } from './group-offsets.ts';

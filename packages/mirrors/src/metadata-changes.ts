@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
 import type { Caller, Controller, ImageWaits } from './broker-services.ts';
 
 const REQUEST_PROPOSALS_MAX = 500;

@@ -6,7 +6,7 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route, TimerHandle } from '@relevo/base/ports';
-import { mirrorNamed } from '@relevo/controller/mirror-rules';
+import { mirrorNamed } from '@relevo/controller/mirrors/mirror-rules';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { HeldPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';

@@ -3,11 +3,15 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
-import { hasTimelines } from '@relevo/controller/features';
-import type { MirrorChange } from '@relevo/controller/mirror-changes';
-import { checkNewMirror } from '@relevo/controller/mirror-commands';
-import { NO_CUT } from '@relevo/controller/mirror-moments';
-import { checkHasMirrors, checkHasTimelines, mirrorNamed } from '@relevo/controller/mirror-rules';
+import { hasTimelines } from '@relevo/controller/cluster/features';
+import type { MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
+import { checkNewMirror } from '@relevo/controller/mirrors/mirror-commands';
+import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
+import {
+  checkHasMirrors,
+  checkHasTimelines,
+  mirrorNamed,
+} from '@relevo/controller/mirrors/mirror-rules';
 import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { waitOut } from '@relevo/domain/passing-states';

@@ -12,8 +12,8 @@ import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
 import { awaitsRewind, checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { topicSettings } from '@relevo/controller/topic-config';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import { topicSettings } from '@relevo/controller/settings/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { passing, problemOf } from '@relevo/domain/passing-states';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import type {

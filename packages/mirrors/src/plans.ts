@@ -6,7 +6,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { sleepOrYield } from '@relevo/base/sleep';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
+import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { Controller } from './broker-services.ts';
 import { notAdopted } from './coordinator.ts';

@@ -8,7 +8,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { NO_CLIENT } from '@relevo/base/thread-budget';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
-import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { replay } from '@relevo/controller/replay';

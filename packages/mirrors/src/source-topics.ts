@@ -1,9 +1,9 @@
 /** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirror-rules';
-import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/topic-config';
-import { FROZEN_SETTING } from '@relevo/controller/topic-state';
+import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
+import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/settings/topic-config';
+import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
 import { refusalText } from '@relevo/domain/passing-states';
 import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';

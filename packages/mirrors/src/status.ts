@@ -2,7 +2,7 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { whyNoLeader } from '@relevo/controller/no-leader';
+import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
   MirrorCheckpoint,

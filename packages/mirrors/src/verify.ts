@@ -11,7 +11,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { CLEANUP_POLICY } from '@relevo/controller/topic-config';
+import { CLEANUP_POLICY } from '@relevo/controller/settings/topic-config';
 import { BatchError } from '@relevo/record/batch-error';
 import { endOffsetOf } from '@relevo/record/validate';
 import { verifiedPartition } from '@relevo/rpc/gen/client/mirrors';

@@ -1,6 +1,6 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { replay } from '@relevo/controller/replay';
-import { decideAlterSecurity } from '@relevo/controller/security-commands';
+import { decideAlterSecurity } from '@relevo/controller/cluster/security-commands';
 import { aclOf, bindingOf, matches } from '@relevo/kafka-protocol/acl-bindings';
 import { Access } from '@relevo/services/core/access';
 import { AclAuthorizer } from '@relevo/services/security/acl-authorizer';

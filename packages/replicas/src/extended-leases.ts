@@ -18,7 +18,7 @@ import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import type { StoredTopic } from '@relevo/controller/image';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import type { Lease } from './lease.ts';
 import type { Partition } from './partition.ts';

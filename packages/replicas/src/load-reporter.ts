@@ -6,8 +6,8 @@
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Clock, Disk, Logger, TimerHandle, Timers } from '@relevo/base/ports';
-import type { ReplicaLoad } from '@relevo/controller/cluster-load';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ReplicaLoad } from '@relevo/controller/brokers/cluster-load';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type {

@@ -4,8 +4,8 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
-import { lastRestoreOf } from '@relevo/controller/topic-image';
-import { checkAllowed, decideAction } from '@relevo/controller/topic-state';
+import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { checkAllowed, decideAction } from '@relevo/controller/topics/topic-state';
 import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';

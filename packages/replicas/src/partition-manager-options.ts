@@ -3,9 +3,9 @@ import type { Objects } from '@relevo/archive/objects';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import type { ThrottleOf } from '@relevo/controller/copy-limits';
+import type { ThrottleOf } from '@relevo/controller/moves/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type {

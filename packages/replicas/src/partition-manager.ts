@@ -5,7 +5,7 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { LogEnd } from '@relevo/log/directory/clean-mark';

@@ -2,13 +2,13 @@
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
-import { isTiered } from '@relevo/controller/tiering';
-import type { TopicSettings } from '@relevo/controller/topic-config';
-import { labelOf, lastRestoreOf } from '@relevo/controller/topic-image';
+import { isTiered } from '@relevo/controller/archive/tiering';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
+import { labelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 
 export interface PartitionMetadataDeps {
   readonly image: () => ClusterImage;

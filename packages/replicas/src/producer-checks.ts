@@ -14,7 +14,7 @@ import {
   isProducerIdIssued,
   restoreFence,
   serialOf,
-} from '@relevo/controller/producer-id-commands';
+} from '@relevo/controller/cluster/producer-id-commands';
 import { LogError } from '@relevo/log/files/log-error';
 import { decideBatch } from '@relevo/log/producers/batch-decision';
 import type { BatchDecision } from '@relevo/log/producers/batch-decision';

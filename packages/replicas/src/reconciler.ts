@@ -29,14 +29,18 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
-import { METADATA_VERSION, PORTABLE_NAMES_LEVEL, levelOf } from '@relevo/controller/features';
+import {
+  METADATA_VERSION,
+  PORTABLE_NAMES_LEVEL,
+  levelOf,
+} from '@relevo/controller/cluster/features';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
-import { minInSyncOf } from '@relevo/controller/moves';
-import { rackPolicyOf } from '@relevo/controller/racks';
+import { minInSyncOf } from '@relevo/controller/moves/moves';
+import { rackPolicyOf } from '@relevo/controller/topics/racks';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { hasRetention, isCompacted, topicSettings } from '@relevo/controller/topic-config';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import { hasRetention, isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogConfig } from '@relevo/log/files/log-config';

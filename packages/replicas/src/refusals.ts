@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { whyNoLeader } from '@relevo/controller/no-leader';
+import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { PartitionAddress, RecordError, Refusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 

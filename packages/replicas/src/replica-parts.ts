@@ -9,10 +9,10 @@
  */
 import type { BrokerEpoch } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
-import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { ClientLatency } from '@relevo/replication/client-latency';
 import { Appends } from './appends.ts';
 import { BrokerArchive } from './archive/broker-archive.ts';

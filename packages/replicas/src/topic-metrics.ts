@@ -11,7 +11,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Measured, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import { logSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { TopicTraffic, Traffic } from './topic-traffic.ts';

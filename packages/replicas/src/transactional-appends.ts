@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
-import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
 import { BatchError } from '@relevo/record/batch-error';

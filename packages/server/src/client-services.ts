@@ -9,7 +9,7 @@ import { limitedLogger } from '@relevo/base/limited-logger';
 import type { Ports } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { createGroupServices } from '@relevo/groups/create-group-services';
 import { LagHistory } from '@relevo/groups/lag-history';
 import { LogOffsets } from '@relevo/groups/log-offsets';

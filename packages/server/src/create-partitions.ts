@@ -2,7 +2,7 @@ import { brokerId } from '@relevo/base/ids';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { StateBudgets } from '@relevo/base/state-budgets';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { ProducerBudget } from '@relevo/log/producers/producer-budget';
 import type { Component } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';

@@ -1,6 +1,6 @@
 import type { Origin } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
-import type { SupportedFeatures } from '@relevo/controller/features';
+import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';

@@ -12,7 +12,7 @@ import { isOlderCopy } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, LogFields, Logger } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { readMetaProperties } from '@relevo/log/directory/meta-properties';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';

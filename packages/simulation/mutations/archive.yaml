@@ -36,7 +36,7 @@
 - name: old-leader-commits-upload
   why: The controller accepts a pointer without a check of its version and leader epoch.
   edits:
-    - file: controller/src/archive-commands.ts
+    - file: controller/src/archive/archive-commands.ts
       right: |-
         if (generation !== image.archive?.generation || round < image.archive.round - 1) return false;
       wrong: |-

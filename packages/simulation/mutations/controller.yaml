@@ -13,7 +13,7 @@
 - name: degraded-broker-leads
   why: Elections take no notice of a degradation.
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         const may = isr.some(should) ? should : can;
       wrong: |-
@@ -35,7 +35,7 @@
 - name: fencings-forgotten
   why: Repeated fencings degrade nobody.
   edits:
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         const reason = `it was fenced ${last.count} times in a row without a restart`;
       wrong: |-
@@ -47,12 +47,12 @@
 - name: judged-without-past
   why: A broker is degraded although it was always as slow.
   edits:
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         return Math.max(SLOW_MS_MIN, SLOW_FACTOR * usualMs, explainedMs);
       wrong: |-
         return Math.max(SLOW_MS_MIN, SLOW_FACTOR * 0, explainedMs);
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         const usualRatio = usualMs / Math.max(1, quantile(usual, 0.5));
       wrong: |-
@@ -63,7 +63,7 @@
 - name: judged-without-peers
   why: A broker is degraded although its peers are as slow.
   edits:
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         const factor = Math.max(SLOW_FACTOR, 2 * usualRatio);
       wrong: |-
@@ -74,7 +74,7 @@
 - name: probation-never-grows
   why: A relapse gets the shortest probation.
   edits:
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         const isRelapse = nowMs - atMs < FORGIVEN_MS;
       wrong: |-
@@ -85,7 +85,7 @@
 - name: restarts-count-as-fencings
   why: A broker that restarts twice is degraded.
   edits:
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         if (before.epoch !== after.epoch) {
           this.#of(id).judgedFromMs = nowMs + RESTART_GRACE_MS;
@@ -99,11 +99,11 @@
 - name: several-brokers-degraded
   why: The controller degrades a broker while another is degraded.
   edits:
-    - file: controller/src/degradation.ts
+    - file: controller/src/brokers/degradation.ts
       right: |-
         if (isAutomatic && isAnother) return decided([]);
       wrong: ''
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         if (!mayDegrade) return undefined;
       wrong: ''
@@ -113,7 +113,7 @@
 - name: slow-broker-returns
   why: A probation ends although the broker is still slow.
   edits:
-    - file: controller/src/slow-brokers.ts
+    - file: controller/src/brokers/slow-brokers.ts
       right: |-
         if (isSlow) watched.wellSinceMs = nowMs;
       wrong: ''
@@ -123,7 +123,7 @@
 - name: moved-broker-gets-hand-back
   why: A broker that registers early at a new IP address gets its leaderships back at once.
   edits:
-    - file: controller/src/hand-back.ts
+    - file: controller/src/leaders/hand-back.ts
       right: |-
         if (this.#held.has(id) === isHeld) return false;
       wrong: |-
@@ -134,7 +134,7 @@
 - name: eligible-leaders-ignore-racks
   why: The last in-sync replica of a needed rack does not become an eligible leader.
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         const { racks } = rules;
       wrong: |-
@@ -145,11 +145,11 @@
 - name: move-ignores-racks
   why: A move may leave a partition in fewer racks than min.insync.racks.
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         if (!keepsMinRacks(complete, staying, rules.racks)) return false;
       wrong: ''
-    - file: controller/src/move-commands.ts
+    - file: controller/src/moves/move-commands.ts
       right: |-
         if (!keepsMinRacks([...from, ...known.isr, ...known.elr], to, rules.racks)) {
       wrong: |-
@@ -160,7 +160,7 @@
 - name: preferred-racks-ignored
   why: Existing partitions do not follow leader.preferred.racks.
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         const ordered = inPreferredOrder(given, rules.racks);
       wrong: |-
@@ -172,7 +172,7 @@
   why: A late proposal adds a broker to the in-sync set that has registered again since.
   mistakes: [8]
   edits:
-    - file: controller/src/partition-commands.ts
+    - file: controller/src/leaders/partition-commands.ts
       right: |-
         if (broker?.epoch !== member.brokerEpoch) return false;
       wrong: |-
@@ -185,7 +185,7 @@
   why: A broker registers with an old copy of its data directory.
   mistakes: [8]
   edits:
-    - file: controller/src/broker-commands.ts
+    - file: controller/src/brokers/broker-commands.ts
       right: |-
         if (known.directoryId !== directoryId || !isOlderCopy(incarnations, known.incarnationId)) return;
       wrong: |-
@@ -198,7 +198,7 @@
   why: Only the last member of an in-sync set is remembered as having all acknowledged records.
   mistakes: [9]
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         const keepsElr = !isEnoughInSync(isr, rules.minIsr(assignment), racks) && !unclean;
       wrong: |-
@@ -210,7 +210,7 @@
   why: The election among eligible leader replicas does not check that they are alive.
   mistakes: [10]
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         const whole = replicas.find((id) => elr.includes(id) && isFit(id));
       wrong: |-
@@ -235,7 +235,7 @@
   why: A preferred replica leads as soon as it joins the in-sync set.
   mistakes: [32]
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         if (candidacy.wantPreferred === true) {
           const preferred = handBackTarget(candidacy, may, candidacy.racks);
@@ -251,7 +251,7 @@
   why: The metadata log is stored at a path that a user’s topic could also use.
   mistakes: [36]
   edits:
-    - file: controller/src/topic-commands.ts
+    - file: controller/src/topics/topic-commands.ts
       right: |-
         if (!isReserved(name)) return;
       wrong: |-
@@ -280,7 +280,7 @@
   why: A broker that registers again leaves its in-sync sets before it has checked its logs.
   mistakes: [46]
   edits:
-    - file: controller/src/broker-commands.ts
+    - file: controller/src/brokers/broker-commands.ts
       right: |-
         const keepsAll = syncs || !isCrash;
       wrong: |-
@@ -386,7 +386,7 @@
 - name: listed-is-moved
   why: A move ends before its new replicas are in sync.
   edits:
-    - file: controller/src/moves.ts
+    - file: controller/src/moves/moves.ts
       right: |-
         if (!isFilled) return false;
       wrong: ''
@@ -408,7 +408,7 @@
 - name: leader-removed-unasked
   why: A move removes a live leader that has not handed over.
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         handsOver: levelOf(image.features, METADATA_VERSION) >= HAND_OVER_LEVEL,
       wrong: |-
@@ -431,7 +431,7 @@
 - name: cancel-drops-copies
   why: A move is cancelled although its old replicas lack acknowledged records.
   edits:
-    - file: controller/src/move-commands.ts
+    - file: controller/src/moves/move-commands.ts
       right: |-
         if (sure.every((id) => move.from.includes(id))) return before;
       wrong: |-
@@ -442,7 +442,7 @@
 - name: removal-keeps-epoch
   why: A replica is removed without a new leader epoch, so its old position counts when it is added again.
   edits:
-    - file: controller/src/elections.ts
+    - file: controller/src/leaders/elections.ts
       right: |-
         const isNewEpoch = leader !== image.leader || unclean || removes || change.hasNewCopy === true;
       wrong: |-

@@ -1,7 +1,7 @@
 - name: gap-unnoticed-by-brokers
   why: A broker deletes between the jump of the clocks and the controller's decision.
   edits:
-    - file: controller/src/expiry-pause.ts
+    - file: controller/src/cluster/expiry-pause.ts
       right: |-
         return wallMs - last.ranMs > GAP_MS ? { heldMs: last.ranMs, untilMs: 0 } : undefined;
       wrong: |-
@@ -12,7 +12,7 @@
 - name: gap-starts-no-pause
   why: The controller records the new time after a gap, but no pause.
   edits:
-    - file: controller/src/expiry-pause.ts
+    - file: controller/src/cluster/expiry-pause.ts
       right: |-
         if (pausedMs === 0) [heldMs, pausedMs] = [ranMs, wallMs];
       wrong: ''
@@ -22,7 +22,7 @@
 - name: pause-outlasts-wrong-clocks
   why: A pause that began a year ahead lasts for that year when the clocks are right again.
   edits:
-    - file: controller/src/expiry-pause.ts
+    - file: controller/src/cluster/expiry-pause.ts
       right: |-
         const isBack = wallMs < last.pausedMs;
       wrong: |-
@@ -33,7 +33,7 @@
 - name: last-run-stays-in-future
   why: The last run is not corrected when the clocks go back, so the next gap goes unnoticed.
   edits:
-    - file: controller/src/expiry-pause.ts
+    - file: controller/src/cluster/expiry-pause.ts
       right: |-
         const isRecent = wallMs >= last.ranMs && wallMs - last.ranMs < RENEWAL_MS;
       wrong: |-
@@ -44,7 +44,7 @@
 - name: pause-never-catches-up
   why: With a gap each week, nothing is ever deleted.
   edits:
-    - file: controller/src/expiry-pause.ts
+    - file: controller/src/cluster/expiry-pause.ts
       right: |-
         if (isOver()) [heldMs, pausedMs] = [pausedMs, resumedMs];
       wrong: |-
@@ -55,7 +55,7 @@
 - name: gap-in-pause-forgotten
   why: A gap during a pause gets no pause of its own.
   edits:
-    - file: controller/src/expiry-pause.ts
+    - file: controller/src/cluster/expiry-pause.ts
       right: |-
         resumedMs = wallMs;
       wrong: |-

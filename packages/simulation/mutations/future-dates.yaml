@@ -23,7 +23,7 @@
 - name: future-point-stays
   why: A restore point that is dated in the future expires by that date.
   edits:
-    - file: controller/src/point-expiry.ts
+    - file: controller/src/archive/point-expiry.ts
       right: |-
         Math.max(nowMs - timeMs, countedMs)
       wrong: |-
@@ -56,7 +56,7 @@
 - name: future-deletion-stays
   why: A topic whose deletion is dated in the future is purged by that date.
   edits:
-    - file: controller/src/purge-policy.ts
+    - file: controller/src/topics/purge-policy.ts
       right: |-
         this.#futureDates.countedMs(topic.id, deletedMs, now)
       wrong: |-

@@ -23,7 +23,7 @@
 - name: frozen-takes-progress
   why: The old site takes commits and results of jobs after a switch.
   edits:
-    - file: controller/src/topic-state.ts
+    - file: controller/src/topics/topic-state.ts
       right: |-
         publish: 'frozen', progress: 'frozen'
       wrong: |-

@@ -35,7 +35,7 @@
 - name: late-grant-applied
   why: A delayed copy of a change of rights is applied again, after later changes.
   edits:
-    - file: controller/src/security-commands.ts
+    - file: controller/src/cluster/security-commands.ts
       right: |-
         if (image.appliedChanges.includes(id)) return { records: [], atomic: true, response: {} };
       wrong: ''

@@ -31,7 +31,10 @@ export class RelevoSystem implements System {
   static async start(root: string, brokers = 3): Promise<RelevoSystem> {
     const cli = join(root, 'packages/cli/bin/launch.cjs');
     const knowsKafka = servesKafka(root);
-    const knowsUndo = existsSync(join(root, 'packages/controller/src/purge-policy.ts'));
+    // The workspace may be of an earlier release, which has the file in another folder.
+    const knowsUndo = ['topics/purge-policy.ts', 'purge-policy.ts'].some((file) =>
+      existsSync(join(root, 'packages/controller/src', file)),
+    );
     const kafka: string[] = [];
     const cluster = await TestCluster.start({
       brokers,

@@ -4,7 +4,7 @@ import { ENGINE_AND_PORTS, WITH_CONSOLE, chaos, containers, suite, tests } from 
 
 const FAILURE_DETECTION = [
   'packages/replicas/src/{lease,extended-leases}',
-  'packages/controller/src/{elections,broker-commands}',
+  'packages/controller/src/{leaders/elections,brokers/broker-commands}',
 ];
 const MEMORY = [
   'packages/runtime/src/{heap-,memory,request-memory-pool}',
@@ -23,7 +23,7 @@ export const OPERATIONS: readonly Job[] = [
     about: [
       'docs/operating/operations.md',
       'packages/cli/src/{doctor/,commands/topic-deletion}',
-      'packages/controller/src/deleted-topics',
+      'packages/controller/src/metadata/deleted-topics',
     ],
   }),
   tests('long-operator-guides', [285, 0.6], 'long test/guides/{operators,console,deploying}', {
@@ -92,7 +92,10 @@ export const OPERATIONS: readonly Job[] = [
     },
   ),
   chaos('zones', [165, 1], '--zones', {
-    about: ['packages/{replicas/src/follower-reads,controller/src/plac}', 'test/faults/chaos/zone'],
+    about: [
+      'packages/{replicas/src/follower-reads,controller/src/topics/plac}',
+      'test/faults/chaos/zone',
+    ],
     needs: ['java'],
   }),
   chaos('busy', [25, 1], '--busy --loops 8 --seconds 10', {

@@ -16,7 +16,7 @@ const MQTT = ['packages/{mqtt/src,coordination/src/mqtt}/'];
 
 export const PROTOCOLS: readonly Job[] = [
   freshTests('long-kafka-chart', [240, 0.6], 'long test/cluster/{kafka/,deploy/chart}', {
-    about: [...KAFKA, 'deploy/kubernetes/relevo/', 'packages/controller/src/features'],
+    about: [...KAFKA, 'deploy/kubernetes/relevo/', 'packages/controller/src/cluster/features'],
     needs: ['java', 'python', 'micromamba'],
     covers: [...BROKERS, 'deploy'],
   }),

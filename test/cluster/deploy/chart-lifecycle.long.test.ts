@@ -8,7 +8,7 @@ import { createServer } from 'node:https';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
+import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { fromConda, required } from '../../interop/install.ts';

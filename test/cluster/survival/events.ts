@@ -1,6 +1,6 @@
 /** The columns of the table. Each event finds the applications with some inputs done, and some unread. */
 import { createRequire } from 'node:module';
-import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
+import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import { expect } from 'vitest';
 import { storeDirectory } from '../../lib/store-directory.ts';
 import { pause, until } from '../../lib/wait.ts';

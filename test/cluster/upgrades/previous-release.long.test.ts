@@ -1,6 +1,6 @@
 /** A rolling upgrade from the latest releases, with real processes. What worked before must work at each step. */
 import { Relevo } from '@relevo/client';
-import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
+import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import { expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { connectInbox } from '../../lib/mqtt-inbox.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
-import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
+import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { until } from '../../lib/wait.ts';

@@ -5,7 +5,7 @@
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
+import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import { expect, onTestFinished, test } from 'vitest';
 import { checkCopy } from '../../faults/chaos/copy-checker.ts';
 import { anomalyFigures, bars, isAboutSpeed, type Context } from '../../faults/chaos/figures.ts';

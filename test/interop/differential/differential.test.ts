@@ -1,7 +1,7 @@
 /** Relevo answers as Kafka does, except where docs/reference/kafka-differences.md says otherwise. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describeTopicSettings } from '@relevo/controller/topic-config';
+import { describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';

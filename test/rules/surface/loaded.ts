@@ -8,8 +8,8 @@ import {
   SHARE_DEFAULTS,
   checkGroupSetting,
   describeGroupSettings,
-} from '@relevo/controller/group-config';
-import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/topic-config';
+} from '@relevo/controller/settings/group-config';
+import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import { ROUTES } from '@relevo/http-api/api';
 import { schemaOf } from '@relevo/http-api/openapi';
 import { CONFIG_KEYS, resolveConfig } from '@relevo/node/config/node-config';

@@ -2,14 +2,14 @@
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, isEnoughInSync } from '@relevo/base/in-sync';
-import { registeredBroker } from '../broker-removal.ts';
-import { degradedBrokers, describeDegradation } from '../degradation.ts';
+import { registeredBroker } from '../brokers/broker-removal.ts';
+import { degradedBrokers, describeDegradation } from '../brokers/degradation.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
-import { minInSyncOf } from '../moves.ts';
-import { rackPolicyOf } from '../racks.ts';
-import { topicSettings } from '../topic-config.ts';
-import type { TopicSettings } from '../topic-config.ts';
+import { minInSyncOf } from '../moves/moves.ts';
+import { rackPolicyOf } from '../topics/racks.ts';
+import { topicSettings } from '../settings/topic-config.ts';
+import type { TopicSettings } from '../settings/topic-config.ts';
 
 const REASONS_MAX = 20;
 

@@ -10,7 +10,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { registeredBroker, removalRecords } from '../broker-removal.ts';
+import { registeredBroker, removalRecords } from '../brokers/broker-removal.ts';
 import { decided } from '../commands.ts';
 import type {
   AlterBalancer,
@@ -21,7 +21,7 @@ import type {
 } from '../commands.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
-import { checkMovesLevel } from '../move-commands.ts';
+import { checkMovesLevel } from '../moves/move-commands.ts';
 import type { Plan } from './plan.ts';
 
 /**

@@ -5,11 +5,11 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { keepsMinRacks } from '@relevo/base/in-sync';
-import type { BrokerLoad } from '../cluster-load.ts';
+import type { BrokerLoad } from '../brokers/cluster-load.ts';
 import type { StoredTopic } from '../image.ts';
 import type { MoveReason } from '../parts/assignment.ts';
-import { leaderRank } from '../racks.ts';
-import type { RackPolicy } from '../racks.ts';
+import { leaderRank } from '../topics/racks.ts';
+import type { RackPolicy } from '../topics/racks.ts';
 
 /**
  * A long computation, written as a generator so that the caller can pause it. Each yielded number

@@ -7,7 +7,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import type { StoredTopic } from '../image.ts';
-import { leaderRank } from '../racks.ts';
+import { leaderRank } from '../topics/racks.ts';
 import { isUneven } from './evening.ts';
 import type { Tolerance } from './evening.ts';
 import { lowest } from './layout.ts';

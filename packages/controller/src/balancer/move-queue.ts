@@ -3,13 +3,13 @@
  * broker sends and receives only a few replicas at a time.
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { ClusterLoad } from '../cluster-load.ts';
+import type { ClusterLoad } from '../brokers/cluster-load.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
-import { addingOf, targetOf } from '../moves.ts';
+import { addingOf, targetOf } from '../moves/moves.ts';
 import { fullDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
-import { labelOf } from '../topic-image.ts';
+import { labelOf } from '../metadata/topic-image.ts';
 import { DISK_USE, roomOf } from './layout.ts';
 import { canCopy, emptiesBroker, isBalancers } from './plan.ts';
 import type { PlannedMove } from './plan.ts';

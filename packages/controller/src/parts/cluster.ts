@@ -1,7 +1,7 @@
 /** The id of the cluster and its feature levels. */
 import { assert } from '@relevo/base/assert';
-import { levelOf } from '../features.ts';
-import type { FeatureLevels } from '../features.ts';
+import { levelOf } from '../cluster/features.ts';
+import type { FeatureLevels } from '../cluster/features.ts';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';

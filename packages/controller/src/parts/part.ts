@@ -3,7 +3,7 @@
  * one part: its fields in the image, and the records that change them. `../records.ts` lists the parts.
  * Replay, snapshots and the encoding work from these definitions.
  */
-import type { WritableMap } from '../layered-map.ts';
+import type { WritableMap } from '../metadata/layered-map.ts';
 
 /** Defines fields of the cluster metadata: each one's initial value, and how it is written to a snapshot. */
 export type FieldDefinitions<State, Records> = {

@@ -4,7 +4,7 @@ import { ACTIONS, RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
-import type { WritableMap } from '../layered-map.ts';
+import type { WritableMap } from '../metadata/layered-map.ts';
 import type { UserDeletion } from './deleted-users.ts';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';

@@ -13,13 +13,19 @@ import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import type { Timeline } from '@relevo/domain/timeline';
-import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
-import { LayeredMap } from '../layered-map.ts';
-import { recounted } from '../replica-counts.ts';
-import type { ReplicaCounts } from '../replica-counts.ts';
-import { isHiddenTopic, isLiveTopic, lastNameOf } from '../topic-image.ts';
-import type { HiddenTopic, LiveTopic, Rewind, StoredHistory, StoredTopic } from '../topic-image.ts';
-import { checkTopicName } from '../topic-names.ts';
+import { DELETED_TOPICS_MAX, DeletedTopics } from '../metadata/deleted-topics.ts';
+import { LayeredMap } from '../metadata/layered-map.ts';
+import { recounted } from '../metadata/replica-counts.ts';
+import type { ReplicaCounts } from '../metadata/replica-counts.ts';
+import { isHiddenTopic, isLiveTopic, lastNameOf } from '../metadata/topic-image.ts';
+import type {
+  HiddenTopic,
+  LiveTopic,
+  Rewind,
+  StoredHistory,
+  StoredTopic,
+} from '../metadata/topic-image.ts';
+import { checkTopicName } from '../topics/topic-names.ts';
 import { dropPointers } from './archive.ts';
 import type { ArchiveState } from './archive.ts';
 import { validateText } from './limits.ts';

@@ -12,7 +12,7 @@ import {
   referencesIn,
   unqualified,
 } from '@relevo/domain/schema-contexts';
-import { CONTEXTS_LEVEL, METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../features.ts';
+import { CONTEXTS_LEVEL, METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import { valueIn } from '../parts/buckets.ts';
 import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
@@ -26,7 +26,7 @@ import type {
   StoredSchema,
 } from '../parts/schemas.ts';
 import { validateRecord } from '../records.ts';
-import type { LiveTopic } from '../topic-image.ts';
+import type { LiveTopic } from '../metadata/topic-image.ts';
 import { topicOfSubject } from './contexts.ts';
 import {
   existingVersion,

@@ -17,7 +17,7 @@ import type {
   MemberFacts,
   Step,
 } from '@relevo/client-core/group/member-state';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type {
   CommittedOffset,
   MemberClaim,

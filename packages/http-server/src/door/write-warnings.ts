@@ -1,7 +1,7 @@
 /** Warnings for writes that were stored as sent, but are probably not what the sender meant. */
 import { isUtf8 } from 'node:buffer';
-import { hasRetention } from '@relevo/controller/topic-config';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import { hasRetention } from '@relevo/controller/settings/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { deliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { looksLikeSeconds, secondsWarning } from '@relevo/http-api/time';

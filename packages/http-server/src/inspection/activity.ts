@@ -6,7 +6,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
-import { HTTP_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { HTTP_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { Component } from '@relevo/node/component';

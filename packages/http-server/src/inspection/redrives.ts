@@ -11,7 +11,11 @@ import type { Crc32c } from '@relevo/base/ports';
 import { copyHeaders } from '@relevo/client-core/work/job-copy';
 import type { CopyLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
-import { METADATA_VERSION, REDRIVE_MARKS_LEVEL, levelOf } from '@relevo/controller/features';
+import {
+  METADATA_VERSION,
+  REDRIVE_MARKS_LEVEL,
+  levelOf,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { CommitInTransaction, OffsetRefusal } from '@relevo/coordination/groups/group-calls';
 import type { ProducerClaim } from '@relevo/coordination/transactions/transaction-calls';

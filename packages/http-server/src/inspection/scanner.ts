@@ -8,7 +8,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { Skipped } from '@relevo/node/peers/calls/search';
 import type { FetchedBatches, Leaders } from '@relevo/node/peers/leaders';

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
-import { whyNoLeader } from '@relevo/controller/no-leader';
+import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
 import type { LogOffsets } from '@relevo/groups/log-offsets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';

@@ -1,6 +1,6 @@
 /** OffsetCommit: stores a consumer group's committed offsets. */
 import { partitionName } from '@relevo/base/ids';
-import { isFrozenRefusal } from '@relevo/controller/topic-state';
+import { isFrozenRefusal } from '@relevo/controller/topics/topic-state';
 import { OffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
 import type {
   OffsetCommitRequest,

@@ -3,7 +3,7 @@
  * consistent snapshots of offsets, and makes frozen (read-only) topics writable again.
  */
 import { ApiError } from '@relevo/base/errors';
-import { FROZEN_SETTING } from '@relevo/controller/topic-state';
+import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
 import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { SourceAnswerCodec, SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';

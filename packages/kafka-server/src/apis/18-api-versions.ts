@@ -1,7 +1,7 @@
 /** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL } from '@relevo/controller/features';
+import { SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL } from '@relevo/controller/cluster/features';
 import { responseFrame } from '@relevo/kafka-protocol/frames';
 import type { ApiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import {

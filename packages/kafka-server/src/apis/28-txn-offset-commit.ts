@@ -5,7 +5,7 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { errorCodeOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { isFrozenRefusal } from '@relevo/controller/topic-state';
+import { isFrozenRefusal } from '@relevo/controller/topics/topic-state';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
 import { TxnOffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
 import type { TxnOffsetCommitRequest } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';

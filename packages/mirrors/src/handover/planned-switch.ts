@@ -7,7 +7,7 @@ import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import { sleep } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { FROZEN_SETTING } from '@relevo/controller/topic-state';
+import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
 import { problemOf, refusalText } from '@relevo/domain/passing-states';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';

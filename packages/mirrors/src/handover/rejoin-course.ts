@@ -5,7 +5,7 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { Cut } from '@relevo/controller/parts/mirrors';
-import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
+import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import { finding, groupBy } from '../copy-support.ts';
 import { offsetsText } from '../leftovers.ts';
 import { boundsOf, settingsOf } from '../source-topics.ts';

@@ -4,12 +4,12 @@
  */
 import { Semaphore } from '@relevo/base/semaphore';
 import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
-import type { TopicTransition } from '@relevo/controller/mirror-changes';
-import { NO_CUT } from '@relevo/controller/mirror-moments';
+import type { TopicTransition } from '@relevo/controller/mirrors/mirror-changes';
+import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { Cut } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/controller/topic-image';
-import type { LiveTopic } from '@relevo/controller/topic-image';
+import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';

@@ -6,7 +6,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import { NO_CUT } from '@relevo/controller/mirror-moments';
+import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
   Cut,
@@ -14,7 +14,7 @@ import type {
   MirrorEntry,
   MirrorPhase,
 } from '@relevo/controller/parts/mirrors';
-import type { LiveTopic } from '@relevo/controller/topic-image';
+import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { problemOf } from '@relevo/domain/passing-states';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';

@@ -16,7 +16,7 @@ import type { Ports, Route } from '@relevo/base/ports';
 import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Cut } from '@relevo/controller/parts/mirrors';
-import type { LiveTopic } from '@relevo/controller/topic-image';
+import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { PartitionIo } from '@relevo/replicas/partition-io';

@@ -8,10 +8,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
-import { NO_MOMENT } from '@relevo/controller/mirror-moments';
+import { NO_MOMENT } from '@relevo/controller/mirrors/mirror-moments';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic, MirrorEntry } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/controller/topic-image';
+import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { Link } from '../link.ts';
 import type { MetadataChanges } from '../metadata-changes.ts';
 import { readOwnState } from '../state/own-state.ts';

@@ -10,7 +10,7 @@ import type { Ports } from '@relevo/base/ports';
 import { sha256Hex } from '@relevo/base/sha256';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { lastNameOf } from '@relevo/controller/topic-image';
+import { lastNameOf } from '@relevo/controller/metadata/topic-image';
 import { MASKABLE_TOPICS, applyMask } from '@relevo/coordination/carried/masks';
 import type { Mask } from '@relevo/coordination/carried/masks';
 import { readBatchHeader, writeCrc } from '@relevo/record/batch-header';

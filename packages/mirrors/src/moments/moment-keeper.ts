@@ -12,9 +12,9 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import { hasTimelines } from '@relevo/controller/features';
-import type { MomentCommit } from '@relevo/controller/mirror-changes';
-import { NO_MOMENT } from '@relevo/controller/mirror-moments';
+import { hasTimelines } from '@relevo/controller/cluster/features';
+import type { MomentCommit } from '@relevo/controller/mirrors/mirror-changes';
+import { NO_MOMENT } from '@relevo/controller/mirrors/mirror-moments';
 import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
   MirroredTopic,

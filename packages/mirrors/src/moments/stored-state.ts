@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { stateIdAt } from '@relevo/controller/mirror-moments';
+import { stateIdAt } from '@relevo/controller/mirrors/mirror-moments';
 import type { MirrorMoment } from '@relevo/controller/parts/mirrors';
 import { StateEntriesCodec } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { Chunks } from '../broker-services.ts';

@@ -1,6 +1,10 @@
 /** Checks the source's Kafka API versions: can this cluster mirror it, and with which limitations? */
 import { ZERO_UUID } from '@relevo/base/ids';
-import { METADATA_VERSION, TIMELINES_LEVEL, hasTimelines } from '@relevo/controller/features';
+import {
+  METADATA_VERSION,
+  TIMELINES_LEVEL,
+  hasTimelines,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';

@@ -1,7 +1,12 @@
 /** Imports the state of a source cluster's consumer groups, share groups and MQTT sessions into this cluster. */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import { JOBS_LEVEL, METADATA_VERSION, hasTimelines, levelOf } from '@relevo/controller/features';
+import {
+  JOBS_LEVEL,
+  METADATA_VERSION,
+  hasTimelines,
+  levelOf,
+} from '@relevo/controller/cluster/features';
 import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {

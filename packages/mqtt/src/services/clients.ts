@@ -1,7 +1,7 @@
 /** Lets operators inspect MQTT clients and delete their sessions, through any broker. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { SessionCalls, StoredClient } from '@relevo/coordination/mqtt/session-calls';
 import { MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import type {

@@ -1,7 +1,7 @@
 /** Creates the MQTT services. Every broker has them, as any may coordinate sessions. They are idle until used. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { MQTT_LEVEL } from '@relevo/controller/features';
-import { isFrozen } from '@relevo/controller/topic-state';
+import { MQTT_LEVEL } from '@relevo/controller/cluster/features';
+import { isFrozen } from '@relevo/controller/topics/topic-state';
 import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
 import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type {

@@ -10,7 +10,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Counter, Logger } from '@relevo/base/ports';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { lastRestoreOf } from '@relevo/controller/topic-image';
+import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 import type {
   Offsets,
   Progress,

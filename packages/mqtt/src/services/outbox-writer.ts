@@ -7,7 +7,7 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { LiveTopic } from '@relevo/controller/image';
-import { decideAction } from '@relevo/controller/topic-state';
+import { decideAction } from '@relevo/controller/topics/topic-state';
 import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { ProducerIds } from '@relevo/services/core/producer-ids';

@@ -7,7 +7,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
-import { checkAllowed } from '@relevo/controller/topic-state';
+import { checkAllowed } from '@relevo/controller/topics/topic-state';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import type { Message } from '@relevo/node/peers/calls/mqtt';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';

@@ -1,7 +1,7 @@
 /** Maps an MQTT session's offsets in a deleted topic to the topic that was restored from its backup. */
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { lastRestoreOf, timelineOf } from '@relevo/controller/topic-image';
+import { lastRestoreOf, timelineOf } from '@relevo/controller/metadata/topic-image';
 import { splitKey } from '@relevo/coordination/carried/entries';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
 import { firstTimeline, forkBetween } from '@relevo/domain/timeline';

@@ -8,7 +8,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { decideAction } from '@relevo/controller/topic-state';
+import { decideAction } from '@relevo/controller/topics/topic-state';
 import type {
   Followed,
   RetainedCalls,

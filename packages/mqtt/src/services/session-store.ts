@@ -5,9 +5,9 @@
 import { ApiError } from '@relevo/base/errors';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
-import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { refusalByState } from '@relevo/controller/topic-state';
+import { refusalByState } from '@relevo/controller/topics/topic-state';
 import type {
   Lane,
   OfConnection,

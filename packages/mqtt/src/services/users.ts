@@ -1,6 +1,6 @@
 /** Tells MQTT session coordinators whether a user has a password or was deleted, from the cluster metadata. */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import { credentialKey } from '@relevo/controller/parts/security';

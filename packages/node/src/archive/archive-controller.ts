@@ -17,9 +17,9 @@ import { limitedLogger } from '@relevo/base/limited-logger';
 import { StoreError } from '@relevo/base/object-store';
 import { route } from '@relevo/base/ports';
 import type { Method, Route } from '@relevo/base/ports';
-import { remoteOnlyRefusal } from '@relevo/controller/archive-commands';
-import { isTiered } from '@relevo/controller/tiering';
-import { topicSettings } from '@relevo/controller/topic-config';
+import { remoteOnlyRefusal } from '@relevo/controller/archive/archive-commands';
+import { isTiered } from '@relevo/controller/archive/tiering';
+import { topicSettings } from '@relevo/controller/settings/topic-config';
 import {
   ArchiveBrokerService,
   ArchiveControllerService as methods,

@@ -3,7 +3,7 @@ import type { Catalog } from '@relevo/archive/catalog';
 import type { Objects } from '@relevo/archive/objects';
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { ControllerService } from '../controller/controller-service.ts';
 import type { NodeDeps } from '../node-deps.ts';

@@ -21,10 +21,10 @@ import {
   METADATA_VERSION,
   hasStoreUpkeep,
   levelOf,
-} from '@relevo/controller/features';
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
-import { expiredPoints } from '@relevo/controller/point-expiry';
+import { expiredPoints } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { ArchiveTasks, ageOf } from './archive-tasks.ts';
 import type { Task } from './archive-tasks.ts';

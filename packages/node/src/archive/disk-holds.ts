@@ -1,5 +1,5 @@
 /** Lists the reasons why deleted records may stay on the brokers' disks for longer than `erasure.deadline.ms`. */
-import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 

@@ -5,7 +5,7 @@
 import type { Uuid } from '@relevo/base/ids';
 import type { PointerProposal } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { ArchiveDeps } from './archive-deps.ts';

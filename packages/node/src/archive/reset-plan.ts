@@ -1,7 +1,7 @@
 /** Finds the records that exist only in the object store, and so would be lost by a reset of the archive. */
 import { overDistance } from '@relevo/base/distance';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
 

@@ -16,7 +16,7 @@ import type { Uuid } from '@relevo/base/ids';
 import { racksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
 import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
-import { METADATA_VERSION, hasStoreUpkeep, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, hasStoreUpkeep, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -27,9 +27,9 @@ import {
   checkNew,
   restoredFactor,
   restoredRacksMax,
-} from '@relevo/controller/restore-commands';
-import { factorOfTopic, liveBrokers } from '@relevo/controller/topic-commands';
-import { timelineOf } from '@relevo/controller/topic-image';
+} from '@relevo/controller/archive/restore-commands';
+import { factorOfTopic, liveBrokers } from '@relevo/controller/topics/topic-commands';
+import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
 import { branch } from '@relevo/domain/timeline';

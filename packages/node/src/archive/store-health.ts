@@ -6,7 +6,7 @@
 import { rateLimit } from '@relevo/archive/rate-limit';
 import { overDistance } from '@relevo/base/distance';
 import { uuid } from '@relevo/base/ids';
-import { hasStoreUpkeep } from '@relevo/controller/features';
+import { hasStoreUpkeep } from '@relevo/controller/cluster/features';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';

@@ -1,7 +1,7 @@
 /** Lists the reasons why deleted records may stay in the object store for longer than `erasure.deadline.ms`. */
 import { relatedFolders } from '@relevo/archive/folders';
 import { uuid } from '@relevo/base/ids';
-import { pointAgeMs } from '@relevo/controller/point-expiry';
+import { pointAgeMs } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { Task } from './archive-tasks.ts';
 import type { PointAges } from './point-ages.ts';

@@ -1,8 +1,8 @@
 import type { ClusterDefaults } from '@relevo/controller/commands';
-import { FIRST_ELECTIONS_PER_ENTRY } from '@relevo/controller/first-elections';
+import { FIRST_ELECTIONS_PER_ENTRY } from '@relevo/controller/leaders/first-elections';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
-import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
+import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import type { NodeConfig } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
 import type { NodeSettings } from './node-settings.ts';

@@ -1,6 +1,6 @@
 /** Caps retention times and intervals, so that deleted data is gone by `erasure.deadline.ms` (docs/operating/erasure.md). */
 import type { ClusterImage } from '@relevo/controller/image';
-import { undoPeriodMs } from '@relevo/controller/purge-policy';
+import { undoPeriodMs } from '@relevo/controller/topics/purge-policy';
 import type { ArchiveConfig } from './archive-config.ts';
 
 /** The lowest allowed `erasure.deadline.ms`. Brokers do not clean up often enough to meet a shorter deadline. */

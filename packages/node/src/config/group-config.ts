@@ -1,5 +1,5 @@
 /** The settings of the coordinators of groups. They have Kafka's names if Kafka has them. */
-import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
+import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import type { GroupSettings } from '@relevo/coordination/groups/group-settings';
 import { GIB, KIB, MIB, boolean, integer, milliseconds } from './setting-types.ts';
 import type { SettingRows, ValuesOf } from './setting-types.ts';

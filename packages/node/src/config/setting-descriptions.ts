@@ -7,7 +7,7 @@ import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settin
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { sortedByKey } from '@relevo/controller/parts/part';
 import type { ClusterState } from '@relevo/controller/parts/cluster';
-import { undoPeriodMs } from '@relevo/controller/purge-policy';
+import { undoPeriodMs } from '@relevo/controller/topics/purge-policy';
 import { CHANGEABLE } from './changeable.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import { aclModeOf } from './listener-security.ts';

@@ -5,7 +5,7 @@ import {
   SUPPORTED_FEATURES,
   highestLevels,
   levelOf,
-} from '@relevo/controller/features';
+} from '@relevo/controller/cluster/features';
 import { JOURNAL_BYTES } from '@relevo/log/journal/journal';
 import { z } from 'zod';
 import { protocolRows } from './client-protocols.ts';

@@ -1,6 +1,6 @@
 /** The limits of share groups, and the defaults of their settings. They have Kafka's names. */
-import { SHARE_DEFAULTS, SHARE_ROWS } from '@relevo/controller/group-config';
-import type { ShareSettings } from '@relevo/controller/group-config';
+import { SHARE_DEFAULTS, SHARE_ROWS } from '@relevo/controller/settings/group-config';
+import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { z } from 'zod';
 import { integer } from './setting-types.ts';
 import type { SettingRows, ValuesOf } from './setting-types.ts';

@@ -1,5 +1,5 @@
 /** The settings of producers and transactions. They have Kafka's names if Kafka has them. */
-import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
+import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import { GIB, KIB, MIB, integer } from './setting-types.ts';
 import type { SettingRows } from './setting-types.ts';
 

@@ -9,13 +9,13 @@ import { reasonsNotToStop } from '@relevo/controller/balancer/can-stop';
 import { cannotDecommission, checkDecommission } from '@relevo/controller/balancer/decommission';
 import { EVEN } from '@relevo/controller/balancer/plan';
 import type { PlannedMove } from '@relevo/controller/balancer/plan';
-import { registeredBroker } from '@relevo/controller/broker-removal';
-import { BY_OPERATOR } from '@relevo/controller/degradation';
-import { checkMoveLimit, checkMovesLevel } from '@relevo/controller/move-commands';
-import { expectedMs } from '@relevo/controller/move-estimate';
+import { registeredBroker } from '@relevo/controller/brokers/broker-removal';
+import { BY_OPERATOR } from '@relevo/controller/brokers/degradation';
+import { checkMoveLimit, checkMovesLevel } from '@relevo/controller/moves/move-commands';
+import { expectedMs } from '@relevo/controller/moves/move-estimate';
 import type { Move } from '@relevo/controller/parts/assignment';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type {
   CanStopResponse,
   DecommissionBrokerRequest,

@@ -4,10 +4,10 @@
  * per image, because images are immutable.
  */
 import type { Metrics } from '@relevo/base/ports';
-import { degradedBrokers } from '@relevo/controller/degradation';
+import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { MoveProgress } from '@relevo/controller/move-progress';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { MoveProgress } from '@relevo/controller/moves/move-progress';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { clusterTotals, type ClusterTotals } from '../metadata/cluster-totals.ts';
 
 interface Figures extends ClusterTotals {

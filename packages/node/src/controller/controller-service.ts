@@ -34,9 +34,9 @@ import type {
   PartitionProposal,
 } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import { highestLevels } from '@relevo/controller/features';
-import type { SupportedFeatures } from '@relevo/controller/features';
-import { DEFAULT_HAND_BACK, HandBackSchedule } from '@relevo/controller/hand-back';
+import { highestLevels } from '@relevo/controller/cluster/features';
+import type { SupportedFeatures } from '@relevo/controller/cluster/features';
+import { DEFAULT_HAND_BACK, HandBackSchedule } from '@relevo/controller/leaders/hand-back';
 import { validateRegistration } from '@relevo/controller/parts/brokers';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import {

@@ -10,18 +10,18 @@ import type { BrokerId } from '@relevo/base/ids';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Ports } from '@relevo/base/ports';
-import type { ClusterLoad } from '@relevo/controller/cluster-load';
+import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { DegradeBroker } from '@relevo/controller/commands';
 import {
   degradedBrokers,
   describeDegradation,
   knowsDegradation,
-} from '@relevo/controller/degradation';
+} from '@relevo/controller/brokers/degradation';
 import { isDegraded, isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { SlowBrokers } from '@relevo/controller/slow-brokers';
-import type { Latencies, Verdict } from '@relevo/controller/slow-brokers';
+import { SlowBrokers } from '@relevo/controller/brokers/slow-brokers';
+import type { Latencies, Verdict } from '@relevo/controller/brokers/slow-brokers';
 import { VOTER_TIMEOUT_MS } from '@relevo/quorum/member-upkeep';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeSettings } from '../config/node-settings.ts';

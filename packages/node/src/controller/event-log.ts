@@ -5,15 +5,15 @@
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Clock, Counter, Logger, Metrics } from '@relevo/base/ports';
-import { describeDegradation } from '@relevo/controller/degradation';
+import { describeDegradation } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isNeverLed, preferredLeader } from '@relevo/controller/image';
-import { targetOf } from '@relevo/controller/moves';
+import { targetOf } from '@relevo/controller/moves/moves';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
-import { replicaWarnings } from '@relevo/controller/replica-limits';
+import { replicaWarnings } from '@relevo/controller/topics/replica-limits';
 import { absenceLevel } from '@relevo/base/absence-level';
-import { labelOf, lastRestoreOf } from '@relevo/controller/topic-image';
+import { labelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 
 /** If more partitions than this change in the same way at once, one summary is logged instead of a line for each. */
 const LINES_MAX = 3;

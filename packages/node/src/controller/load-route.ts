@@ -1,7 +1,7 @@
 import { checkedBrokerId } from '@relevo/base/checked-ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
-import type { LoadReports } from '@relevo/controller/cluster-load';
+import type { LoadReports } from '@relevo/controller/brokers/cluster-load';
 import { LoadService } from '@relevo/rpc/gen/cluster/load';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { checkSpeaksFor } from '@relevo/base/node-caller';

@@ -13,7 +13,7 @@ import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/clu
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { snapshotOf } from '../metadata/record-codec.ts';
-import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { sizeOf } from '@relevo/controller/parts/schemas';
 

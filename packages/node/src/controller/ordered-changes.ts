@@ -3,7 +3,7 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
 import type { CallContext, Route } from '@relevo/base/ports';
-import { overlaps } from '@relevo/controller/claims';
+import { overlaps } from '@relevo/controller/cluster/claims';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
   OrderedChange,

@@ -4,7 +4,7 @@
  * file acts on it.
  *
  * - Unfence: a fenced broker sends a good heartbeat and has applied its own registration. While no
- *   broker serves, it may wait for others to get that far (`controller/src/cold-start.ts`).
+ *   broker serves, it may wait for others to get that far (`controller/src/brokers/cold-start.ts`).
  * - A stream breaks: connect back at once. If the connection is refused, fence the broker at once. If it is
  *   accepted, wait for the session to expire: the process may be alive, or a new one may be about to register.
  * - Fence: no heartbeat for a session, or a disk that does not sync.
@@ -31,11 +31,11 @@ import type {
 } from '@relevo/base/ports';
 import type { ErrorCode } from '@relevo/base/errors';
 import { sleep } from '@relevo/base/sleep';
-import { leadershipsToMove } from '@relevo/controller/broker-commands';
-import { coldStartWaitMs } from '@relevo/controller/cold-start';
+import { leadershipsToMove } from '@relevo/controller/brokers/broker-commands';
+import { coldStartWaitMs } from '@relevo/controller/brokers/cold-start';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { BrokerSessions } from '@relevo/controller/sessions';
+import { BrokerSessions } from '@relevo/controller/brokers/sessions';
 import { heartbeatReply } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
 import { stretched } from '@relevo/base/local-health';

@@ -13,7 +13,7 @@ import {
   MOVES_LEVEL,
   VACANT_VOTES_LEVEL,
   levelOf,
-} from '@relevo/controller/features';
+} from '@relevo/controller/cluster/features';
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { findMember, intentsOf, majorityOf } from '@relevo/raft/configuration';

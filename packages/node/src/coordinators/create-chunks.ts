@@ -1,8 +1,8 @@
 /** Sets up the storage for mirrors' snapshots of a source cluster's consumer groups, queues and MQTT sessions. */
 import { brokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
-import { TIMELINES_LEVEL } from '@relevo/controller/features';
-import { isObsoleteState } from '@relevo/controller/mirror-moments';
+import { TIMELINES_LEVEL } from '@relevo/controller/cluster/features';
+import { isObsoleteState } from '@relevo/controller/mirrors/mirror-moments';
 import { CHUNKS_TOPIC, ChunkShard } from '@relevo/coordination/mirrors/chunk-shard';
 import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';

@@ -3,7 +3,12 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
-import { GROUPS_LEVEL, METADATA_VERSION, UNDO_LEVEL, levelOf } from '@relevo/controller/features';
+import {
+  GROUPS_LEVEL,
+  METADATA_VERSION,
+  UNDO_LEVEL,
+  levelOf,
+} from '@relevo/controller/cluster/features';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
   CommittedOffset,

@@ -1,10 +1,10 @@
 import type { Uuid } from '@relevo/base/ids';
-import { hasTimelines } from '@relevo/controller/features';
+import { hasTimelines } from '@relevo/controller/cluster/features';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { labelOf } from '@relevo/controller/topic-image';
-import { decideAction, refusalByState } from '@relevo/controller/topic-state';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { decideAction, refusalByState } from '@relevo/controller/topics/topic-state';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { CallRefusal } from '@relevo/coordination/shard';
 

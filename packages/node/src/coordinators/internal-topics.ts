@@ -13,7 +13,7 @@ export interface InternalTopicsDeps {
 }
 
 export interface InternalTopic {
-  /** The topic's name. It must be reserved for internal topics in `controller/src/topic-commands.ts`. */
+  /** The topic's name. It must be reserved for internal topics in `controller/src/topics/topic-commands.ts`. */
   readonly name: string;
   /**
    * The number of partitions. It can never change, because keys are assigned to partitions by hash.

@@ -12,8 +12,8 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import { topicSettings } from '@relevo/controller/topic-config';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import { topicSettings } from '@relevo/controller/settings/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
 import { MIN_OFFSETS_PER_REPORT_MAX } from '@relevo/replicas/partition-io';
 import {

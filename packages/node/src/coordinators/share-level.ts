@@ -1,7 +1,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { METADATA_VERSION, SHARE_GROUPS_LEVEL, levelOf } from '@relevo/controller/features';
-import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
+import { METADATA_VERSION, SHARE_GROUPS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import { checkShareGroupsLevel } from '@relevo/controller/settings/group-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 

@@ -19,7 +19,7 @@ import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { isNeededForWrites } from '@relevo/controller/balancer/can-stop';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import {
   decodeCheckpoint,
   encodeCheckpoint,

@@ -1,7 +1,7 @@
 /** Forwards backup and restore requests to the active controller. All are safe to retry, and some take minutes. */
 import { ApiError } from '@relevo/base/errors';
 import type { Method, Ports } from '@relevo/base/ports';
-import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { describeArchiveResponse, topicPointsResponse } from '@relevo/rpc/gen/client/backups';
 import type * as wire from '@relevo/rpc/gen/client/backups';

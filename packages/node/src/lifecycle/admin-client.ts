@@ -16,8 +16,8 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Method, Ports } from '@relevo/base/ports';
-import { subjectsOf } from '@relevo/controller/claims';
-import type { SubjectPath } from '@relevo/controller/claims';
+import { subjectsOf } from '@relevo/controller/cluster/claims';
+import type { SubjectPath } from '@relevo/controller/cluster/claims';
 import type {
   AlterBrokerSettings,
   AlterGroupConfig,
@@ -35,9 +35,9 @@ import {
   CLAIMS_LEVEL,
   METADATA_VERSION,
   levelOf,
-} from '@relevo/controller/features';
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import {
   alterTopicConfigRequest,

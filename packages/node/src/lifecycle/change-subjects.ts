@@ -1,9 +1,9 @@
 /**
  * Names the keys ("subjects") on which an admin change of settings or rights takes optimistic
- * locks, so that a delayed change cannot overwrite a later change. See `controller/src/claims.ts`.
+ * locks, so that a delayed change cannot overwrite a later change. See `controller/src/cluster/claims.ts`.
  */
 import { aclKey } from '@relevo/base/rights';
-import type { SubjectPath } from '@relevo/controller/claims';
+import type { SubjectPath } from '@relevo/controller/cluster/claims';
 import type { AlterTopicConfig } from '@relevo/controller/commands';
 import { quotaKey } from '@relevo/controller/parts/security';
 import type { SecurityChange } from '@relevo/controller/parts/security';

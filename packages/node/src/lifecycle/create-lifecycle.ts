@@ -1,7 +1,7 @@
 import { assert } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { SupportedFeatures } from '@relevo/controller/features';
+import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Component } from '../component.ts';
 import { CLIENT_PROTOCOLS } from '../config/client-protocols.ts';

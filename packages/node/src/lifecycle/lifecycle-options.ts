@@ -1,6 +1,6 @@
 /** The data that a broker sends to the controller to register, and its heartbeat interval and session timeout. */
 import type { BrokerId } from '@relevo/base/ids';
-import type { SupportedFeatures } from '@relevo/controller/features';
+import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 
 export interface BrokerLifecycleOptions {

@@ -5,8 +5,8 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { isSettled } from '@relevo/base/ports';
 import type { Clock, Timers } from '@relevo/base/ports';
-import { isUnfencingComplete } from '@relevo/controller/cold-start';
-import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { isUnfencingComplete } from '@relevo/controller/brokers/cold-start';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ControllerAdminClient } from './admin-client.ts';
 import type { Lease } from '@relevo/replicas/lease';

@@ -1,11 +1,11 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
-import { describeDegradation } from '@relevo/controller/degradation';
+import { describeDegradation } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import { preferredLeader } from '@relevo/controller/image';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { clusterTotals } from './cluster-totals.ts';
-import { whyNoLeader } from '@relevo/controller/no-leader';
+import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 
 /** At most this many partitions with a problem are listed. */
 const AILING_MAX = 20;
@@ -48,7 +48,7 @@ export interface AilingPartition {
   readonly why: string;
 }
 
-/** A feature and its level; see `controller/src/features.ts`. */
+/** A feature and its level; see `controller/src/cluster/features.ts`. */
 export interface FeatureDescription {
   readonly name: string;
   /** The level that the cluster uses. */

@@ -2,9 +2,9 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { ClusterImage } from '@relevo/controller/image';
 import { preferredLeader } from '@relevo/controller/image';
-import { minInSyncOf, replicationFactorOf } from '@relevo/controller/moves';
-import { rackPolicyOf } from '@relevo/controller/racks';
-import { topicSettings, type TopicSettings } from '@relevo/controller/topic-config';
+import { minInSyncOf, replicationFactorOf } from '@relevo/controller/moves/moves';
+import { rackPolicyOf } from '@relevo/controller/topics/racks';
+import { topicSettings, type TopicSettings } from '@relevo/controller/settings/topic-config';
 
 /** The number of partitions, and of those with each problem. */
 export interface ClusterTotals {

@@ -15,7 +15,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { definitionOf, validateRecord } from '@relevo/controller/records';
 import type { MetadataRecord, RecordKind, RecordOf } from '@relevo/controller/records';
-import { imageFromRecords, imageToRecords } from '@relevo/controller/snapshot';
+import { imageFromRecords, imageToRecords } from '@relevo/controller/metadata/snapshot';
 import {
   MetadataBatchCodec,
   MetadataSnapshotCodec,

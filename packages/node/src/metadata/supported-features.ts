@@ -1,12 +1,12 @@
-/** The feature levels that this node supports; see `controller/src/features.ts`. */
+/** The feature levels that this node supports; see `controller/src/cluster/features.ts`. */
 import { route } from '@relevo/base/ports';
 import {
   METADATA_VERSION,
   SUPPORTED_FEATURES,
   UPGRADE_HINT,
   unsupportedLevel,
-} from '@relevo/controller/features';
-import type { LevelRange, SupportedFeatures } from '@relevo/controller/features';
+} from '@relevo/controller/cluster/features';
+import type { LevelRange, SupportedFeatures } from '@relevo/controller/cluster/features';
 import { FeaturesService } from '@relevo/rpc/gen/cluster/features';
 import type { SupportedFeature } from '@relevo/rpc/gen/cluster/features';
 import type { Component } from '../component.ts';

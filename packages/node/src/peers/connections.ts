@@ -6,7 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, Ports, StreamEvents } from '@relevo/base/ports';
-import type { FeatureLevels } from '@relevo/controller/features';
+import type { FeatureLevels } from '@relevo/controller/cluster/features';
 import type { BrokerImage } from '@relevo/controller/image';
 import { openLocalStream } from './local-stream.ts';
 

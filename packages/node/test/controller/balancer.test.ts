@@ -2,7 +2,7 @@
 import { Balancer } from '#compiled/controller/balancer';
 import { notController } from '#compiled/controller/controller-errors';
 import { ApiError } from '@relevo/base/errors';
-import { METADATA_VERSION, MOVES_LEVEL } from '@relevo/controller/features';
+import { METADATA_VERSION, MOVES_LEVEL } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';

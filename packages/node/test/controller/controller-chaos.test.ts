@@ -4,7 +4,7 @@
  */
 import { brokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { regressionsOf } from '@relevo/controller/invariants';
+import { regressionsOf } from '@relevo/controller/metadata/invariants';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { ControllerWorld } from './controller-world.ts';

@@ -1,7 +1,7 @@
 /** The controller finalizes feature levels in a rolling upgrade. */
 import { brokerId } from '@relevo/base/ids';
-import { METADATA_VERSION, SUPPORTED_FEATURES, levelOf } from '@relevo/controller/features';
-import type { SupportedFeatures } from '@relevo/controller/features';
+import { METADATA_VERSION, SUPPORTED_FEATURES, levelOf } from '@relevo/controller/cluster/features';
+import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import { expect, test } from 'vitest';
 import { ControllerWorld } from './controller-world.ts';
 

@@ -1,14 +1,14 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { LogIndex, Uuid } from '@relevo/base/ids';
-import { SUPPORTED_FEATURES } from '@relevo/controller/features';
+import { SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import { decide } from '@relevo/controller/decide';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { imageHash } from '@relevo/controller/image-hash';
-import { violationsOf } from '@relevo/controller/invariants';
+import { imageHash } from '@relevo/controller/metadata/image-hash';
+import { violationsOf } from '@relevo/controller/metadata/invariants';
 import { replay } from '@relevo/controller/replay';
-import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
+import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { ENTRY_BYTES_MAX, Proposals } from '#compiled/controller/proposals';
 import { decodeRecords } from '#compiled/metadata/record-codec';
 import { describe, expect, test } from 'vitest';

@@ -10,7 +10,7 @@ import {
 } from '#compiled/metadata/record-codec';
 import { brokerId, logIndex, term, uuid, type Uuid } from '@relevo/base/ids';
 import { EMPTY_IMAGE, type ClusterImage } from '@relevo/controller/image';
-import { imageHash } from '@relevo/controller/image-hash';
+import { imageHash } from '@relevo/controller/metadata/image-hash';
 import type { MetadataRecord } from '@relevo/controller/records';
 import { fullDelta, replay } from '@relevo/controller/replay';
 import { followMetadataRequest, type MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';

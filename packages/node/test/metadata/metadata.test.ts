@@ -3,7 +3,7 @@ import { brokerId, leaderEpoch, logIndex, partitionEpoch, term } from '@relevo/b
 import type { Uuid } from '@relevo/base/ids';
 import type { MessageStream, Metrics } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { imageHash } from '@relevo/controller/image-hash';
+import { imageHash } from '@relevo/controller/metadata/image-hash';
 import type { MetadataRecord } from '@relevo/controller/records';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { replay } from '@relevo/controller/replay';

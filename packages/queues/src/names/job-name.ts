@@ -9,7 +9,7 @@
  * a send changes an existing name only if it presents a revision that it has asked for first.
  */
 import type { LiveTopic } from '@relevo/controller/image';
-import { timelineOf } from '@relevo/controller/topic-image';
+import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { Plan } from '@relevo/services/relay/keyed-sends';
 import type { Receipt } from '@relevo/services/relay/records';
 

@@ -7,7 +7,7 @@ import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
-import { checkAllowed } from '@relevo/controller/topic-state';
+import { checkAllowed } from '@relevo/controller/topics/topic-state';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
 import type { Caller } from '@relevo/services/core/caller';

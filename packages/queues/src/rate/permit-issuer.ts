@@ -7,7 +7,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
-import { jobsPerMsOf, shareSettingsOf } from '@relevo/controller/group-config';
+import { jobsPerMsOf, shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { PermitBucket } from '@relevo/coordination/shares/permit-bucket';
 import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';

@@ -5,8 +5,8 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
-import { jobsPerMsOf } from '@relevo/controller/group-config';
-import type { ShareSettings } from '@relevo/controller/group-config';
+import { jobsPerMsOf } from '@relevo/controller/settings/group-config';
+import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import { POLL_MIN_MS, capacityOf } from '@relevo/coordination/shares/permit-bucket';
 import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';

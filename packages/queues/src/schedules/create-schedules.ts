@@ -1,8 +1,8 @@
 /** Builds the service for schedules, their coordinator, and the writer of their ticks. */
 import { brokerId, uuid } from '@relevo/base/ids';
-import { JOBS_LEVEL } from '@relevo/controller/features';
+import { JOBS_LEVEL } from '@relevo/controller/cluster/features';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
-import { checkAllowed, refusalByState } from '@relevo/controller/topic-state';
+import { checkAllowed, refusalByState } from '@relevo/controller/topics/topic-state';
 import type { ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
 import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
 import type { ScheduleShardDeps } from '@relevo/coordination/schedules/schedule-shard';

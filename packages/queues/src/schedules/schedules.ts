@@ -2,9 +2,9 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
-import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
-import { lastNameOf } from '@relevo/controller/topic-image';
+import { lastNameOf } from '@relevo/controller/metadata/topic-image';
 import { mayManage } from '@relevo/coordination/schedules/schedule-calls';
 import type { Manager } from '@relevo/coordination/schedules/schedule-calls';
 import { CATCH_UPS } from '@relevo/domain/schedules';

@@ -15,8 +15,8 @@ import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import { rackPolicyOf } from '@relevo/controller/racks';
-import { minInSyncOf } from '@relevo/controller/moves';
+import { rackPolicyOf } from '@relevo/controller/topics/racks';
+import { minInSyncOf } from '@relevo/controller/moves/moves';
 import type {
   DueTick,
   ScheduleCalls,

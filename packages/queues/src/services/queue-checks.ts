@@ -4,9 +4,9 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import { DEAD_LETTER_SETTING } from '@relevo/controller/group-config';
+import { DEAD_LETTER_SETTING } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import type { Refusal } from '@relevo/replicas/partition-io';
 import { existingTopic, type Access, type Known } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';

@@ -6,7 +6,10 @@
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { onWholeSecond } from '@relevo/base/sleep';
-import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
+import type {
+  DescribedGroupSetting,
+  ShareSettings,
+} from '@relevo/controller/settings/group-config';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { retrying } from '@relevo/node/coordinators/retries';
 import { deadLetterOwner } from '@relevo/services/core/owners';

@@ -3,9 +3,12 @@
  * calling services check rights.
  */
 import type { Actor } from '@relevo/base/rights';
-import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
-import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/group-config';
-import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
+import { decideAlterGroupConfig } from '@relevo/controller/settings/group-commands';
+import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/settings/group-config';
+import type {
+  DescribedGroupSetting,
+  ShareSettings,
+} from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { ORDER_WARNING } from '@relevo/domain/queue-headers';

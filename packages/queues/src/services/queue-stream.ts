@@ -4,7 +4,7 @@ import type { MessageStream, Ports } from '@relevo/base/ports';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type { GivenAction, JobAction, JobOutcome } from '@relevo/client-core/work/leader-messages';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import {
   DELAY_MAX_MS,

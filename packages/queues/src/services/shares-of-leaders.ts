@@ -11,7 +11,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger, Random, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   AcknowledgeRequest,

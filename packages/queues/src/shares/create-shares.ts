@@ -1,7 +1,7 @@
 /** Makes the share partitions and the share coordinators a component of the node. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import { SHARE_GROUPS_LEVEL } from '@relevo/controller/features';
-import { shareSettingsOf } from '@relevo/controller/group-config';
+import { SHARE_GROUPS_LEVEL } from '@relevo/controller/cluster/features';
+import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
 import type { RequestOf } from '@relevo/coordination/shard';
 import type { ShareCalls } from '@relevo/coordination/shares/share-calls';

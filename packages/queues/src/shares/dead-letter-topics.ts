@@ -3,7 +3,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Actor } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
-import { sizeLimits } from '@relevo/controller/size-limits';
+import { sizeLimits } from '@relevo/controller/cluster/size-limits';
 import {
   DEAD_LETTER_HEADERS,
   DEAD_LETTER_HEADER_PREFIX,

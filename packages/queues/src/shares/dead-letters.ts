@@ -8,8 +8,8 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
-import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
-import { checkAllowed } from '@relevo/controller/topic-state';
+import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
+import { checkAllowed } from '@relevo/controller/topics/topic-state';
 import { offsetsOf } from '@relevo/coordination/shares/offset-ranges';
 import type { DeadLetterBatch, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type { SharePartition } from '@relevo/coordination/shares/share-partition';

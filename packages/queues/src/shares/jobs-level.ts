@@ -1,4 +1,4 @@
-import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Refusal } from '@relevo/replicas/partition-io';
 

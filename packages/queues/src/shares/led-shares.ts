@@ -1,7 +1,7 @@
 /** The share partitions of the partitions that this broker leads. Each is loaded when it is first used. */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ReportSizes } from '@relevo/base/state-budgets';
-import { refusalByState } from '@relevo/controller/topic-state';
+import { refusalByState } from '@relevo/controller/topics/topic-state';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
   AcknowledgeRequest,

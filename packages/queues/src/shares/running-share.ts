@@ -11,8 +11,8 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { ClaimedJob } from '@relevo/client-core/work/leader-messages';
-import type { ShareSettings } from '@relevo/controller/group-config';
-import { refusalByState } from '@relevo/controller/topic-state';
+import type { ShareSettings } from '@relevo/controller/settings/group-config';
+import { refusalByState } from '@relevo/controller/topics/topic-state';
 import { choose } from '@relevo/coordination/shares/job-choice';
 import type { Demand } from '@relevo/coordination/shares/job-choice';
 import type {

@@ -1,7 +1,7 @@
 /** The dependencies that all share partitions of one broker use. */
 import type { Ports } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
-import type { ShareSettings } from '@relevo/controller/group-config';
+import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Now } from '@relevo/coordination/shard';
 import type { ShareCalls } from '@relevo/coordination/shares/share-calls';

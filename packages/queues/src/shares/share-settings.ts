@@ -1,5 +1,5 @@
 import { ApiError } from '@relevo/base/errors';
-import type { ShareSettings } from '@relevo/controller/group-config';
+import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ShareRules } from '@relevo/coordination/shares/share-rules';
 import type { LogQuery, OffsetQuery } from '@relevo/replicas/partition-io';
 import type { ShareDeps } from './share-deps.ts';

@@ -11,7 +11,7 @@ import type { Ports } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';

@@ -3,7 +3,7 @@ import { rangeKey } from '@relevo/archive/keys';
 import { rewoundManifest } from '@relevo/archive/manifest-edits';
 import { failureOf, unavailable } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
-import { listsRewound } from '@relevo/controller/rewinds';
+import { listsRewound } from '@relevo/controller/mirrors/rewinds';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 import { nothingAt } from './uploader.ts';

@@ -7,7 +7,7 @@ import { unavailable } from '@relevo/archive/objects';
 import { firstDamage } from '@relevo/archive/read-back';
 import type { CheckedSpan } from '@relevo/archive/read-back';
 import { Semaphore } from '@relevo/base/semaphore';
-import { hasStoreUpkeep } from '@relevo/controller/features';
+import { hasStoreUpkeep } from '@relevo/controller/cluster/features';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';

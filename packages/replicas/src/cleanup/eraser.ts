@@ -19,7 +19,7 @@ import { StoreError } from '@relevo/base/object-store';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, TimerHandle, Timers } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DELETED_SUFFIX } from '@relevo/log/files/file-names';

@@ -8,7 +8,7 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
-import type { DeletedTopics } from '@relevo/controller/deleted-topics';
+import type { DeletedTopics } from '@relevo/controller/metadata/deleted-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Leftover } from '@relevo/log/files/partition-directory';

@@ -10,7 +10,7 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
-import { METADATA_VERSION, REPAIR_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, REPAIR_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogError } from '@relevo/log/files/log-error';
 import { rangesText } from '@relevo/log/repair/offset-ranges';

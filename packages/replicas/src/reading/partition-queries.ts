@@ -8,7 +8,7 @@ import type { Clock, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
-import { batchLimit } from '@relevo/controller/size-limits';
+import { batchLimit } from '@relevo/controller/cluster/size-limits';
 import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { knownProducers } from '../known-producers.ts';

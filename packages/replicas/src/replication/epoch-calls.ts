@@ -4,7 +4,7 @@ import { RpcError, route } from '@relevo/base/ports';
 import type { Channel, Clock, Route, Timers, Transport } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { ConfirmEpochsResponse } from '@relevo/rpc/gen/cluster/replication';

@@ -6,12 +6,12 @@ import { defined } from '@relevo/base/assert';
 import type { RackRule } from '@relevo/base/in-sync';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { degradedBrokers } from '@relevo/controller/degradation';
-import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/elections';
+import { degradedBrokers } from '@relevo/controller/brokers/degradation';
+import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/leaders/elections';
 import type { ClusterImage } from '@relevo/controller/image';
-import { addingOf } from '@relevo/controller/moves';
+import { addingOf } from '@relevo/controller/moves/moves';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type {
   BrokerView,
   IsrOutcome,

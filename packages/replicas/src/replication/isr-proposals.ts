@@ -16,7 +16,7 @@ import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import type { Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { IsrOutcome, IsrProposal, LeaderReplica } from '@relevo/replication/leader-replica';
 import type {
   AlterPartitionsRequest,

@@ -4,9 +4,9 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { Obstacle } from '@relevo/controller/cluster-load';
-import { copiesLedBy } from '@relevo/controller/copy-limits';
-import type { LedCopies, ThrottleOf } from '@relevo/controller/copy-limits';
+import type { Obstacle } from '@relevo/controller/brokers/cluster-load';
+import { copiesLedBy } from '@relevo/controller/moves/copy-limits';
+import type { LedCopies, ThrottleOf } from '@relevo/controller/moves/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
 import { Budget } from '@relevo/replication/copy-pace';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';

@@ -13,7 +13,7 @@ import { checkSpeaksFor } from '@relevo/base/node-caller';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Fullness } from '@relevo/log/files/free-space';
 import { judgeFollower } from '@relevo/replication/divergence';

@@ -1,5 +1,5 @@
 import { brokerEpoch, brokerId, term } from '@relevo/base/ids';
-import { LoadReports } from '@relevo/controller/cluster-load';
+import { LoadReports } from '@relevo/controller/brokers/cluster-load';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ReportLoadRequest } from '@relevo/rpc/gen/cluster/load';
 import { LoadReporter } from '@relevo/replicas/load-reporter';

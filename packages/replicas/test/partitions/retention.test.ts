@@ -1,6 +1,6 @@
 /** Retention waits for groups, if the topic says so. */
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
-import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/features';
+import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/cluster/features';
 import { MIN_OFFSET_EXPIRY_MS } from '@relevo/replication/min-committed-offsets';
 import {
   GroupFloorsService,

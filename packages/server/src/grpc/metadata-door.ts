@@ -2,7 +2,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Codec, Route } from '@relevo/base/ports';
-import { addingOf, removingOf } from '@relevo/controller/moves';
+import { addingOf, removingOf } from '@relevo/controller/moves/moves';
 import {
   MetadataService as methods,
   partitionMetadata,

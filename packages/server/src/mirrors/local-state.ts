@@ -1,8 +1,8 @@
 /** Lets mirrors read and write this cluster's coordinator state, such as group offsets, and its queue settings. */
 import { defined } from '@relevo/base/assert';
 import type { Actor } from '@relevo/base/rights';
-import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
-import { shareSettingsOf } from '@relevo/controller/group-config';
+import { decideAlterGroupConfig } from '@relevo/controller/settings/group-commands';
+import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';

@@ -2,7 +2,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
+import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { oldLeaders } from '@relevo/node/peers/old-leaders';
 import { Access, CLUSTER } from '@relevo/services/core/access';

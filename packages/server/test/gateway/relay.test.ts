@@ -2,7 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ANONYMOUS } from '@relevo/base/ports';
-import { METADATA_VERSION, PEERS_LEVEL } from '@relevo/controller/features';
+import { METADATA_VERSION, PEERS_LEVEL } from '@relevo/controller/cluster/features';
 import type { Caller } from '@relevo/services/core/caller';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';

@@ -26,15 +26,15 @@ import type {
   CommandKind,
   CommandOf,
 } from '@relevo/controller/commands';
-import type { ThrottleOf } from '@relevo/controller/copy-limits';
+import type { ThrottleOf } from '@relevo/controller/moves/copy-limits';
 import { decide } from '@relevo/controller/decide';
-import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/features';
+import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
-import { violationsOf } from '@relevo/controller/invariants';
-import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
+import { violationsOf } from '@relevo/controller/metadata/invariants';
+import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
 import { ImageDelta, difference } from '@relevo/controller/replay';
-import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
+import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { BacklogServer } from '@relevo/groups/backlog-server';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { ProducerBudget } from '@relevo/log/producers/producer-budget';

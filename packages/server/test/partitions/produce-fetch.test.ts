@@ -19,7 +19,7 @@ import type {
   ProduceRequest,
   ProduceResponse,
 } from '@relevo/rpc/gen/client/produce';
-import { producerIdOf, serialOf } from '@relevo/controller/producer-id-commands';
+import { producerIdOf, serialOf } from '@relevo/controller/cluster/producer-id-commands';
 import { describe, expect, test } from 'vitest';
 import { outcomeOf } from '../gateway/plain-world.ts';
 import { PartitionWorld } from './partition-world.ts';

@@ -13,22 +13,26 @@ import type {
   CreateTopicAnswer,
   ElectPreferredAnswer,
 } from '@relevo/controller/commands';
-import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import {
+  CHOSEN_REPLICAS_LEVEL,
+  METADATA_VERSION,
+  levelOf,
+} from '@relevo/controller/cluster/features';
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import { topicNamed } from '@relevo/controller/refusals';
-import { replicaWarnings } from '@relevo/controller/replica-limits';
-import { settingWarnings } from '@relevo/controller/setting-warnings';
+import { replicaWarnings } from '@relevo/controller/topics/replica-limits';
+import { settingWarnings } from '@relevo/controller/settings/setting-warnings';
 import {
   REPLICATION_FACTOR_MAX,
   decideAlterTopicConfig,
   decideCreatePartitions,
   factorOfTopic,
-} from '@relevo/controller/topic-commands';
-import { describeTopicSettings } from '@relevo/controller/topic-config';
-import type { DescribedSetting } from '@relevo/controller/topic-config';
-import { checkNameLength, checkTopicName } from '@relevo/controller/topic-names';
+} from '@relevo/controller/topics/topic-commands';
+import { describeTopicSettings } from '@relevo/controller/settings/topic-config';
+import type { DescribedSetting } from '@relevo/controller/settings/topic-config';
+import { checkNameLength, checkTopicName } from '@relevo/controller/topics/topic-names';
 import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { checkAddsVoters, hasObservers } from '@relevo/node/controller/voter-changes';

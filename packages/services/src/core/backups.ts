@@ -6,7 +6,7 @@ import { checkedUuid } from '@relevo/base/checked-ids';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { closedContexts } from '@relevo/controller/schemas/contexts';
-import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { ArchiveAdminClient, NO_STORE } from '@relevo/node/lifecycle/admin-archive';
 import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';

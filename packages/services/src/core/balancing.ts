@@ -3,8 +3,8 @@
  * safely stop. Any node authorizes these calls, and forwards them to the active controller.
  */
 import { ApiError } from '@relevo/base/errors';
-import { checkDegradationLevel } from '@relevo/controller/degradation';
-import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/features';
+import { checkDegradationLevel } from '@relevo/controller/brokers/degradation';
+import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { Caller } from './caller.ts';
 import { untilMovesLevel } from './moves.ts';

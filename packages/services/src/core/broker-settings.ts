@@ -2,10 +2,10 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { checkBrokerSettingsLevel } from '@relevo/controller/broker-setting-commands';
+import { checkBrokerSettingsLevel } from '@relevo/controller/settings/broker-setting-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import { checkSecurityLevel } from '@relevo/controller/security-commands';
+import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { checkOwnRules, checkSettingName } from '@relevo/node/config/setting-checks';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';

@@ -3,11 +3,11 @@
  * broker accepts the calls, and forwards changes to the active controller.
  */
 import type { MoveOutcome } from '@relevo/controller/commands';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkMovesLevel } from '@relevo/controller/move-commands';
-import { addingOf, removingOf } from '@relevo/controller/moves';
-import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkMovesLevel } from '@relevo/controller/moves/move-commands';
+import { addingOf, removingOf } from '@relevo/controller/moves/moves';
+import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { Access } from './access.ts';

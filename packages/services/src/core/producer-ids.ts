@@ -16,7 +16,7 @@ import {
   isProducerIdIssued,
   producerIdOf,
   restoreFence,
-} from '@relevo/controller/producer-id-commands';
+} from '@relevo/controller/cluster/producer-id-commands';
 import { markedId } from '@relevo/domain/lasting-ids';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';

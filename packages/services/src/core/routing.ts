@@ -6,9 +6,9 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { partitionImage } from '@relevo/controller/partition-image';
-import { sizeLimits } from '@relevo/controller/size-limits';
-import type { SizeLimit } from '@relevo/controller/size-limits';
+import { partitionImage } from '@relevo/controller/metadata/partition-image';
+import { sizeLimits } from '@relevo/controller/cluster/size-limits';
+import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
 import type { GroupHost } from '@relevo/node/coordinators/group-host';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';

@@ -5,8 +5,8 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { AlterTopicConfig } from '@relevo/controller/commands';
-import { isListSetting } from '@relevo/controller/topic-config';
-import type { DescribedSetting } from '@relevo/controller/topic-config';
+import { isListSetting } from '@relevo/controller/settings/topic-config';
+import type { DescribedSetting } from '@relevo/controller/settings/topic-config';
 
 export type PresentSettings = readonly Pick<DescribedSetting, 'name' | 'value' | 'isDefault'>[];
 export type WholeValues = Pick<AlterTopicConfig, 'set' | 'unset'>;

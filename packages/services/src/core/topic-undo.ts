@@ -2,9 +2,9 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { HiddenTopic } from '@relevo/controller/image';
-import { oldestFirst } from '@relevo/controller/purge-policy';
-import { lastRestoreOf } from '@relevo/controller/topic-image';
-import { checkNameLength } from '@relevo/controller/topic-names';
+import { oldestFirst } from '@relevo/controller/topics/purge-policy';
+import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { limitedUndoMs } from '@relevo/node/config/erasure-limits';
 import type { NodeSettings } from '@relevo/node/config/node-settings';

@@ -9,14 +9,14 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { startOf } from '@relevo/base/incarnation';
 import type { Action, ResourceType } from '@relevo/base/rights';
 import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
-import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type {
   BrokerImage,
   ClusterImage,
   PartitionImage,
   LiveTopic,
 } from '@relevo/controller/image';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';

@@ -1,6 +1,6 @@
 /** Builds the service for sends with an idempotency key, and the coordinators that store the keys. */
 import { brokerId } from '@relevo/base/ids';
-import { HTTP_LEVEL } from '@relevo/controller/features';
+import { HTTP_LEVEL } from '@relevo/controller/cluster/features';
 import { KeyShard } from '@relevo/coordination/idempotency/key-shard';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { NameShard } from '@relevo/coordination/idempotency/name-shard';

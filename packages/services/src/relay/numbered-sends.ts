@@ -9,7 +9,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { LiveTopic } from '@relevo/controller/image';
-import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
+import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
-import type { SizeLimit } from '@relevo/controller/size-limits';
+import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import type { Appended, Fence } from '@relevo/node/peers/leaders';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';

@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';

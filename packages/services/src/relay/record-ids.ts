@@ -9,7 +9,7 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, ERRORS } from '@relevo/base/errors';
-import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';

@@ -3,8 +3,8 @@
  * several batches, so the broker that receives it applies the rules to all of its records first.
  */
 import { ApiError } from '@relevo/base/errors';
-import { isCompacted } from '@relevo/controller/topic-config';
-import type { TopicSettings } from '@relevo/controller/topic-config';
+import { isCompacted } from '@relevo/controller/settings/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { PlainRecord } from './records.ts';
 

@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Work } from '@relevo/base/thread-budget';
 import type { LiveTopic } from '@relevo/controller/image';
-import { topicSettings } from '@relevo/controller/topic-config';
+import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';
 import type {
   PreAppendCheck,

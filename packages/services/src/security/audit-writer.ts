@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
-import { checkSecurityLevel } from '@relevo/controller/security-commands';
+import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import { InternalTopics } from '@relevo/node/coordinators/internal-topics';

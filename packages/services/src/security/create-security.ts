@@ -2,7 +2,7 @@
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
-import { isUnused } from '@relevo/controller/restore-commands';
+import { isUnused } from '@relevo/controller/archive/restore-commands';
 import type { Component } from '@relevo/node/component';
 import {
   aclModeOf,

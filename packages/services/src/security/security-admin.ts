@@ -2,14 +2,14 @@
 import type { Cryptography, Random } from '@relevo/base/ports';
 import type { DeadLetterRight, Right } from '@relevo/base/rights';
 import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
-import { shareSettingsOf } from '@relevo/controller/group-config';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { parseRight } from '@relevo/controller/parts/security';
 import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
 import { validateRecord } from '@relevo/controller/records';
-import { checkSecurityLevel } from '@relevo/controller/security-commands';
+import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
 import type { AclMode } from '@relevo/node/config/security-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { SearchedPrincipals } from '@relevo/node/lifecycle/change-subjects';

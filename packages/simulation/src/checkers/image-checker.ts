@@ -2,10 +2,10 @@
 import { partitionName } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { imageHash } from '@relevo/controller/image-hash';
-import { regressionsOf, violationsOf } from '@relevo/controller/invariants';
-import { topicSettings } from '@relevo/controller/topic-config';
-import { labelOf } from '@relevo/controller/topic-image';
+import { imageHash } from '@relevo/controller/metadata/image-hash';
+import { regressionsOf, violationsOf } from '@relevo/controller/metadata/invariants';
+import { topicSettings } from '@relevo/controller/settings/topic-config';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 
 export class ImageChecker {
   /** The newest cluster metadata that any node has applied. */

@@ -1,7 +1,7 @@
 /** Checks that reassignments keep enough in-sync copies, and delete the old logs (invariants M1 to M3). */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import { withJournal } from '@relevo/log/tools/journal-view';
 import { show } from './metadata-watcher.ts';
 import { directoryOf } from './replica-checker.ts';

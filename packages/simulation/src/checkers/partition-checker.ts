@@ -10,12 +10,12 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
-import { replicationFactorOf } from '@relevo/controller/moves';
-import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
-import { rewindsOf } from '@relevo/controller/rewinds';
-import type { PartitionRewind } from '@relevo/controller/rewinds';
+import { replicationFactorOf } from '@relevo/controller/moves/moves';
+import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
+import { rewindsOf } from '@relevo/controller/mirrors/rewinds';
+import type { PartitionRewind } from '@relevo/controller/mirrors/rewinds';
 import { fillerUpTo } from '@relevo/log/partition/log-rewind';
-import { minInSync, topicSettings } from '@relevo/controller/topic-config';
+import { minInSync, topicSettings } from '@relevo/controller/settings/topic-config';
 import {
   BATCH_OVERHEAD,
   baseOffsetAt,

@@ -2,8 +2,8 @@
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import { storedPartition } from '@relevo/controller/partition-image';
-import { labelOf } from '@relevo/controller/topic-image';
+import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import type { World } from '../world/world.ts';
 import type { Damage } from './damage.ts';
 import type { PartitionChecker } from './partition-checker.ts';

@@ -4,7 +4,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import { parsePartitionName } from '@relevo/log/files/file-names';
 import type { StartOptions } from '@relevo/server/node-types';
 import type { LedPartition, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';

@@ -1,7 +1,7 @@
 /** Runs the invariant checkers as the cluster's state changes. `../checkers/README.md` lists when each one runs. */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import type { Damage } from '../checkers/damage.ts';
 import { ImageChecker } from '../checkers/image-checker.ts';
 import { LogLineChecker } from '../checkers/log-lines.ts';

@@ -5,7 +5,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
-import { degradedBrokers } from '@relevo/controller/degradation';
+import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import type { Degradation } from '@relevo/controller/parts/brokers';
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';

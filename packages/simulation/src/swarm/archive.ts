@@ -5,7 +5,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import type { LiveTopic } from '@relevo/controller/image';
-import { topicSettings } from '@relevo/controller/topic-config';
+import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { ArchiveChecker, ModelPoint } from '../checkers/archive-checker.ts';
 import { check, report } from '../cluster/run.ts';
 import { attempt, checkPartition, withRetries } from '../workloads/archive/check-restored.ts';

@@ -1,6 +1,6 @@
 /** The cluster of a randomized run. Like a process supervisor, it restarts nodes that exit. */
 import { messageOf } from '@relevo/base/errors';
-import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
+import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import { StartError } from '@relevo/node/start-error';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { RackChecker } from '../checkers/rack-checker.ts';

@@ -1,5 +1,5 @@
 /** Restore points. The swarm's profile `archive` makes and restores them under faults. */
-import { serialOf } from '@relevo/controller/producer-id-commands';
+import { serialOf } from '@relevo/controller/cluster/producer-id-commands';
 import { expect, test } from 'vitest';
 import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';

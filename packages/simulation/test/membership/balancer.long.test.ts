@@ -1,6 +1,6 @@
 /** The balancer in whole clusters: nobody types a command unless the test does. */
 import type { ClusterImage } from '@relevo/controller/image';
-import { targetOf } from '@relevo/controller/moves';
+import { targetOf } from '@relevo/controller/moves/moves';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import { CheckedCluster } from '#compiled/cluster/checked-cluster';

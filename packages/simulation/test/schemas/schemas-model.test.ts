@@ -1,6 +1,6 @@
 /** Concurrent changes of the registry at all brokers, while nodes are killed, paused and cut off. */
 import { ERRORS } from '@relevo/base/errors';
-import { imageHash } from '@relevo/controller/image-hash';
+import { imageHash } from '@relevo/controller/metadata/image-hash';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';

@@ -1,5 +1,5 @@
 /** A checked cluster whose topic "t" is rewound through the controller, under a paused mirror. */
-import { NO_CUT } from '@relevo/controller/mirror-moments';
+import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import { rewindOffsets } from '@relevo/mirrors/handover/rewind-offsets';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';

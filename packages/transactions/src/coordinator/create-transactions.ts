@@ -1,9 +1,9 @@
 import { brokerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { limitedLogger } from '@relevo/base/limited-logger';
-import { TRANSACTIONS_LEVEL } from '@relevo/controller/features';
+import { TRANSACTIONS_LEVEL } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { labelOf } from '@relevo/controller/topic-image';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import type {
   MarkerOrder,
   TransactionCalls,

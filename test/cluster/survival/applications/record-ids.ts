@@ -1,5 +1,5 @@
 import { Relevo, type Receipt } from '@relevo/client';
-import { JOBS_LEVEL, JOB_NAMES_LEVEL } from '@relevo/controller/features';
+import { JOBS_LEVEL, JOB_NAMES_LEVEL } from '@relevo/controller/cluster/features';
 import { expect } from 'vitest';
 import type { Application } from '../application.ts';
 import type { Site } from '../site.ts';

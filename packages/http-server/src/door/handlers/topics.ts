@@ -1,9 +1,9 @@
 import { defined } from '@relevo/base/assert';
-import { addingOf, removingOf, replicationFactorOf } from '@relevo/controller/moves';
-import { factorOfTopic } from '@relevo/controller/topic-commands';
+import { addingOf, removingOf, replicationFactorOf } from '@relevo/controller/moves/moves';
+import { factorOfTopic } from '@relevo/controller/topics/topic-commands';
 import type { Output } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
-import { topicSettingText } from '@relevo/controller/topic-config';
+import { topicSettingText } from '@relevo/controller/settings/topic-config';
 import { SharedAnswers } from '@relevo/services/core/shared-answers';
 import type { Metadata, Topic, TopicPartition } from '@relevo/services/core/topics';
 import type { Logs } from '../../inspection/overview.ts';

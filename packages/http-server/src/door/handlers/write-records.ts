@@ -1,7 +1,7 @@
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { SCHEMAS_LEVEL } from '@relevo/controller/features';
+import { SCHEMAS_LEVEL } from '@relevo/controller/cluster/features';
 import type { CheckedInput, Output } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
 import type { Sent } from '@relevo/queues/names/named-sends';

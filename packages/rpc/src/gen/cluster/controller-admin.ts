@@ -108,7 +108,7 @@ export interface OrderedChange {
   /** The method, and its encoded request. */
   readonly path: string;
   readonly request: Uint8Array;
-  /** See packages/controller/src/claims.ts. */
+  /** See packages/controller/src/cluster/claims.ts. */
   readonly subjects: readonly string[];
   /** Changes with the same digest may pass each other. */
   readonly digest: number;
@@ -1341,7 +1341,7 @@ function readSchemaChangeAnswer(decoder: Decoder, end: number): SchemaChangeAnsw
   return { isStale, version, id, guid };
 }
 
-/** packages/controller/src/mirror-changes.ts explains these messages. */
+/** packages/controller/src/mirrors/mirror-changes.ts explains these messages. */
 export interface MirrorChange {
   readonly name: string;
   readonly basis: string;

@@ -5,8 +5,8 @@
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { targetOf } from '@relevo/controller/moves';
-import { labelOf } from '@relevo/controller/topic-image';
+import { targetOf } from '@relevo/controller/moves/moves';
+import { labelOf } from '@relevo/controller/metadata/topic-image';
 import { repeat } from '../../workloads/rig.ts';
 import { CALL, mayFail } from './operations.ts';
 import type { Swarm } from './step-context.ts';

@@ -3,7 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { MoveTarget } from '@relevo/client';
 import type { PartitionImage } from '@relevo/controller/image';
-import { targetOf } from '@relevo/controller/moves';
+import { targetOf } from '@relevo/controller/moves/moves';
 import { repeat } from '../../workloads/rig.ts';
 import { isDamage, isDecommission } from '../swarm-plan.ts';
 import type { MoveStep, SwarmPlan } from '../swarm-plan.ts';

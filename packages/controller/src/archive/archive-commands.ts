@@ -1,0 +1,104 @@
+/**
+ * Commands that change the metadata about the object store: the pointers to uploaded records, the
+ * restore points, and the counter of garbage collections. Each is a compare-and-set: it is refused
+ * if the state has changed since its sender read it.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type {
+  ArchiveScope,
+  ChangeArchive,
+  CommitPointers,
+  Decision,
+  Nothing,
+  PointerProposal,
+} from '../commands.ts';
+import type { ClusterImage } from '../image.ts';
+import { storedPartition } from '../metadata/partition-image.ts';
+import { NO_POINTER, validatePointer, hasRemotePart, pointerOf } from '../parts/archive.ts';
+import type { PointerChange } from '../parts/archive.ts';
+import { labelOf } from '../metadata/topic-image.ts';
+
+/**
+ * Commits the leaders' updates to their partitions' pointers, which say which records are in the
+ * object store. Outdated proposals are ignored. They can never become valid again, so a delayed
+ * duplicate has no effect.
+ */
+export function decideCommitPointers(
+  image: ClusterImage,
+  { proposals }: CommitPointers,
+): Decision<Nothing> {
+  const records = proposals
+    .filter((proposal) => isCurrent(image, proposal))
+    .map(({ topicId, partition, pointer }): PointerChange => ({
+      kind: 'pointerChange',
+      topicId,
+      partition,
+      pointer,
+    }));
+  return { records, atomic: false, response: {} };
+}
+
+function isCurrent(image: ClusterImage, proposal: PointerProposal): boolean {
+  const { topicId, partition, generation, round = Infinity, pointer = NO_POINTER } = proposal;
+  const known = storedPartition(image, topicId, partition);
+  if (known === undefined || validatePointer(pointer) !== undefined) return false;
+  if (generation !== image.archive?.generation || round < image.archive.round - 1) return false;
+  return (
+    proposal.leaderEpoch === known.leaderEpoch &&
+    pointer.version === pointerOf(image, topicId, partition).version + 1
+  );
+}
+
+export function decideChangeArchive(
+  image: ClusterImage,
+  { scope, record, dropsRemoteParts = false }: ChangeArchive,
+): Decision<Nothing> {
+  checkScope(image, scope);
+  // A new count of a point's age must not bring the point back after it has expired.
+  if (record.kind === 'pointChange' && record.countedMs > 0 && !image.points.has(record.id))
+    return { records: [], atomic: true, response: {} };
+  const isReset = record.kind === 'archiveChange' && record.generation !== scope?.generation;
+  if (!isReset) return { records: [record], atomic: true, response: {} };
+  if (!dropsRemoteParts) checkAllLocal(image);
+  return {
+    records: [record, ...retentionPauses(image, record.roundMs)],
+    atomic: false,
+    response: {},
+  };
+}
+
+/**
+ * Returns metadata records that keep retention paused for partitions recently restored from a
+ * backup. They are needed because a reset of the object store's metadata also erases those pauses.
+ */
+const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): PointerChange[] =>
+  [...pointers].flatMap(([topicId, ofTopic]) =>
+    [...ofTopic]
+      .filter(([, { pausedUntilMs }]) => pausedUntilMs > nowMs)
+      .map(([partition, { pausedUntilMs }]): PointerChange => ({
+        kind: 'pointerChange',
+        topicId,
+        partition,
+        pointer: { ...NO_POINTER, pausedUntilMs },
+      })),
+  );
+
+export function checkScope({ archive }: ClusterImage, scope: ArchiveScope | undefined): void {
+  if (archive?.generation === scope?.generation && archive?.round === scope?.round) return;
+  throw new ApiError('ARCHIVE_UNAVAILABLE', 'a garbage collection has begun meanwhile: try again');
+}
+
+function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
+  for (const [topicId, ofTopic] of pointers) {
+    if (![...ofTopic.values()].some((one) => hasRemotePart(one) || one.seed)) continue;
+    const topic = storedTopics.get(topicId);
+    throw remoteOnlyRefusal(topic ? labelOf(topic) : topicId);
+  }
+}
+
+export const remoteOnlyRefusal = (topic: string): ApiError =>
+  new ApiError(
+    'POLICY_VIOLATION',
+    `topic "${topic}" may have records only in the present store: copy its objects to the new one, ` +
+      'or give those records up; see "relevo backup reset"',
+  );

@@ -1,0 +1,368 @@
+/**
+ * Restores topics, or a whole cluster, from the metadata in a backup. Settings are not validated
+ * again, so that stricter rules in a newer release cannot block a restore. Only `min.insync.racks`
+ * is lowered if this cluster has too few racks.
+ *
+ * A large restore takes several metadata log entries. ACLs are restored before topics. Internal
+ * topics come last, or their coordinators would treat topics that are not restored yet as deleted.
+ * If the controller fails partway, the user must start again with an empty cluster.
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import { leaderEpoch, producerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import { checkScope } from './archive-commands.ts';
+import type {
+  ClusterDefaults,
+  Decision,
+  Nothing,
+  RestoreFromPoint,
+  TopicFromPoint,
+} from '../commands.ts';
+import { METADATA_VERSION, SCHEMAS_LEVEL, hasTimelines, levelOf } from '../cluster/features.ts';
+import type { ClusterImage, LiveTopic } from '../image.ts';
+import { pointerOf } from '../parts/archive.ts';
+import { ALL_BROKERS } from '../parts/broker-settings.ts';
+import { MIRROR_FIELDS, readOnlyTopic } from '../parts/mirrors.ts';
+import { sizeOf } from '../parts/schemas.ts';
+import { placeReplicas } from '../topics/placement.ts';
+import { byLeaderRank, rackPolicyOf } from '../topics/racks.ts';
+import type { MetadataRecord, RecordKind } from '../records.ts';
+import { replay } from '../replay.ts';
+import { ReplicaBudget } from '../topics/replica-limits.ts';
+import { SCHEMA_ID_MAX } from '../schemas/schema-commands.ts';
+import { imageToRecords } from '../metadata/snapshot.ts';
+import {
+  checkNotReserved,
+  checkTopicId,
+  factorOfTopic,
+  liveBrokers,
+  newPartition,
+  storageNameFor,
+} from '../topics/topic-commands.ts';
+import { topicSettings } from '../settings/topic-config.ts';
+import type { TopicSettings } from '../settings/topic-config.ts';
+import { labelOf, lastRestoreOf } from '../metadata/topic-image.ts';
+import { checkTopicName } from '../topics/topic-names.ts';
+import { FROZEN_SETTING } from '../topics/topic-state.ts';
+
+/**
+ * How much a restore from a backup adds to each leader epoch. Clients may remember epochs that
+ * began after the backup was taken, so those must not be used again.
+ */
+const EPOCHS_PASSED = 10_000;
+const PRODUCER_IDS_PASSED = 10_000_000;
+const SCHEMA_IDS_PASSED = 100_000;
+/**
+ * A restore may split its metadata records into a new log entry after this many bytes. The value
+ * leaves room in the entry for one more topic or schema of the maximum size.
+ */
+const ENTRY_BYTES = 1_500_000;
+const RECORD_BYTES = 150;
+const MIN_RACKS = 'min.insync.racks';
+
+export function decideRestoreFromPoint(
+  image: ClusterImage,
+  { scope, topics: stored, cluster, seed }: RestoreFromPoint,
+  defaults: ClusterDefaults,
+): Decision<Nothing> {
+  checkScope(image, scope);
+  const racksMax = restoredRacksMax(image, defaults.topic);
+  const topics = stored.map((topic) => {
+    const config = new Map(topic.source.config);
+    if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
+    if (cluster === undefined) config.delete(FROZEN_SETTING);
+    const isMirrored =
+      cluster !== undefined && readOnlyTopic(cluster.source, topic.source.id) !== undefined;
+    return { ...topic, isMirrored, source: { ...topic.source, config } };
+  });
+  if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
+  else checkEmpty(image);
+  const inherited = cluster === undefined ? [] : restoredRecords(image, cluster.source, racksMax);
+  const settings = inherited.filter(({ kind }) => kind === 'brokerSetting');
+  const restoredDefaults = defaults.at?.(replay(image, settings, image).image) ?? defaults;
+  const replicas = placement(image, topics, seed, restoredDefaults);
+  const budget = new ReplicaBudget(image, defaults);
+  const groups = topics
+    .toSorted((a, b) => Number(a.source.internal) - Number(b.source.internal))
+    .map((topic) => {
+      const records = topicRecords(image, topic, replicas, restoredDefaults);
+      const added = records.flatMap((one) =>
+        one.kind === 'partitionCreation' ? one.replicas : [],
+      );
+      if (!topic.source.internal) budget.take(topic.name, added);
+      return records;
+    });
+  if (cluster === undefined) return inEntries(groups);
+
+  const { source, ...restored } = cluster;
+  // Skip a random number of producer ids, so that two clusters restored from one backup issue
+  // different ids.
+  const passed = PRODUCER_IDS_PASSED + (seed % PRODUCER_IDS_PASSED);
+  const next = Math.max(source.nextProducerId, image.nextProducerId) + passed;
+  const archive = {
+    ...defined(image.archive, 'the archive of a restore'),
+    firstProducerSerial: hasTimelines(image) ? next : 0,
+  };
+  const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
+  return inEntries([
+    levelOf(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL ? [{ kind: 'schemaIds', last }] : [],
+    [{ kind: 'producerIds', next: producerId(next) }, archive],
+    ...inherited.map((record) => [record]),
+    ...restoredMirrors(source).map((record) => [record]),
+    ...groups,
+    [{ ...archive, ...restored }],
+  ]);
+}
+
+/**
+ * Combines metadata records into one controller decision. It may be written as several entries of
+ * the metadata log, but each element of `groups` stays within one entry.
+ */
+function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Nothing> {
+  const splits: number[] = [];
+  let count = 0;
+  let bytes = 0;
+  for (const group of groups) {
+    if (bytes >= ENTRY_BYTES) {
+      splits.push(count);
+      bytes = 0;
+    }
+    count += group.length;
+    for (const record of group) bytes += bytesOf(record);
+  }
+  return { records: groups.flat(), atomic: true, splits, response: {} };
+}
+
+function bytesOf(record: MetadataRecord): number {
+  if (record.kind === 'topicTimeline') return JSON.stringify(record).length;
+  if (record.kind === 'mirrorEntry') return RECORD_BYTES + record.definition.length;
+  return record.kind === 'schemaEntry' || 'subject' in record ? sizeOf(record) : RECORD_BYTES;
+}
+
+/**
+ * Returns the metadata records that restore a backup's mirrors. The mirrors start paused, because
+ * the cluster that was backed up may still be running them.
+ */
+const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
+  Object.values(MIRROR_FIELDS)
+    .flatMap(({ snapshot }) => snapshot(source))
+    .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
+
+export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
+  const topic = [...storedTopics.values()].find((stored) => labelOf(stored) !== AUDIT_TOPIC);
+  if (topic === undefined && !archive?.restoredFrom && schemas.size === 0) return;
+  const other = archive?.restoredFrom ? 'was restored before' : 'has schemas';
+  const what = topic === undefined ? other : `has the topic "${labelOf(topic)}"`;
+  throw new ApiError(
+    'POLICY_VIOLATION',
+    `a restore overwrites nothing, and this cluster ${what}: start one with empty data directories and keep clients ` +
+      'away from it until it is restored, or restore a single topic',
+  );
+}
+
+/**
+ * Whether the cluster is unused: no client has created a topic or schema, and no backup was
+ * restored. Topics and schemas left by an interrupted restore are ignored. Such a restore shows in
+ * the topics' paused retention, and in a very high producer id counter.
+ */
+export function isUnused(image: ClusterImage): boolean {
+  if (image.archive?.restoredFrom || image.deletedTopics.size > 0) return false;
+  for (const topic of image.storedTopics.values())
+    if (labelOf(topic) !== AUDIT_TOPIC && pointerOf(image, topic.id, 0).pausedUntilMs === 0)
+      return false;
+  return image.schemas.size === 0 || image.nextProducerId >= PRODUCER_IDS_PASSED;
+}
+
+export function checkNew(
+  image: ClusterImage,
+  topic: Pick<TopicFromPoint, 'name' | 'topicId'>,
+): void {
+  checkTopicName(topic.name);
+  checkNotReserved(topic.name);
+  checkTopicId(image, topic);
+  if (!image.topicsByName.has(topic.name)) return;
+  const message = `topic "${topic.name}" already exists: restore under another name, or delete that topic first`;
+  throw new ApiError('TOPIC_ALREADY_EXISTS', message);
+}
+
+export const restoredFactor = (image: ClusterImage, source: LiveTopic): number =>
+  Math.min(factorOfTopic(source), liveBrokers(image).length);
+
+/**
+ * The highest `min.insync.racks` that a restored topic may keep: the number of racks with live
+ * brokers, or this cluster's default if that is higher.
+ */
+export function restoredRacksMax(image: ClusterImage, defaults: TopicSettings): number {
+  const live = liveBrokers(image).map(({ id }) => id);
+  return Math.max(racksOf(live, image).length, defaults.minInsyncRacks);
+}
+
+/**
+ * Which kinds of metadata record are copied unchanged when a cluster is restored from a backup. The
+ * other kinds describe the backed-up cluster's nodes, or are generated anew.
+ */
+const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
+  userCredential: true,
+  userDeletion: true,
+  accessRule: true,
+  roleMember: true,
+  clientQuota: true,
+  groupSetting: true,
+  deadLetterOwner: true,
+  brokerSetting: true,
+  schemaEntry: true,
+  schemaVersion: true,
+  subjectSetting: true,
+  schemaIds: false,
+  clusterIdentity: false,
+  featureLevel: false,
+  undoDefault: false,
+  lastRun: false,
+  producerIds: false,
+  brokerEpochs: false,
+  brokerRegistration: false,
+  brokerState: false,
+  brokerDegradation: false,
+  brokerRemoval: false,
+  balancerChange: false,
+  brokerDecommission: false,
+  directoryRetirement: false,
+  topicCreation: false,
+  topicSetting: false,
+  topicHiding: false,
+  topicRestoration: false,
+  topicRemoval: false,
+  deletedTopics: false,
+  changeClaim: false,
+  appliedChange: false,
+  partitionCreation: false,
+  partitionsCreation: false,
+  partitionChange: false,
+  archiveChange: false,
+  pointChange: false,
+  pointerChange: false,
+  mirrorEntry: false,
+  mirroredTopic: false,
+  mirroredPartition: false,
+  mirrorMoment: false,
+  topicTimeline: false,
+  topicRewind: false,
+};
+
+/**
+ * Returns the metadata records that restore users, ACLs, quotas, schemas and settings from a
+ * backup. Existing users and broker settings of this cluster are not overwritten.
+ */
+function restoredRecords(
+  image: ClusterImage,
+  source: ClusterImage,
+  racksMax: number,
+): MetadataRecord[] {
+  const users = new Set([...image.credentials.values()].map(({ user }) => user));
+  const settings = image.brokerSettings.get(ALL_BROKERS);
+  const records = imageToRecords(source).filter((record) => {
+    if (record.kind === 'userCredential') return !users.has(record.user);
+    if (record.kind !== 'brokerSetting') return IS_RESTORED[record.kind];
+    return record.brokerId === ALL_BROKERS && settings?.has(record.name) !== true;
+  });
+  return records.map((record) =>
+    record.kind === 'brokerSetting' && record.name === MIN_RACKS && Number(record.value) > racksMax
+      ? { ...record, value: String(racksMax) }
+      : record,
+  );
+}
+
+/**
+ * Chooses brokers for all restored partitions, and returns the replica lists by replication factor.
+ * Placing each topic separately would take quadratic time.
+ */
+function placement(
+  image: ClusterImage,
+  topics: readonly TopicFromPoint[],
+  seed: number,
+  defaults: ClusterDefaults,
+): Map<number, BrokerId[][]> {
+  const brokers = liveBrokers(image);
+  if (brokers.length === 0)
+    throw new ApiError('INVALID_REPLICATION_FACTOR', 'there is no live broker: start them first');
+  const counts = new Map<number, number>();
+  const racks = { brokers: image.brokers, minRacks: 1, preferred: [] };
+  for (const { source } of topics) {
+    racks.minRacks = Math.max(
+      racks.minRacks,
+      topicSettings(source.config, defaults.topic).minInsyncRacks,
+    );
+    const factor = restoredFactor(image, source);
+    counts.set(factor, (counts.get(factor) ?? 0) + source.partitions.length);
+  }
+  return new Map(
+    [...counts].map(([replicationFactor, count]) => [
+      replicationFactor,
+      placeReplicas(image, {
+        count,
+        replicationFactor,
+        brokers,
+        existing: [],
+        seed,
+        racks,
+        replicasMax: defaults.replicasPerBrokerMax,
+      }),
+    ]),
+  );
+}
+
+function topicRecords(
+  image: ClusterImage,
+  topic: TopicFromPoint & { readonly isMirrored: boolean },
+  placed: ReadonlyMap<number, BrokerId[][]>,
+  defaults: ClusterDefaults,
+): MetadataRecord[] {
+  const { source, topicId, name, pointers, isMirrored } = topic;
+  const { internal, config, partitions } = source;
+  const isCopy = topicId !== source.id || name !== source.name;
+  // A topic restored under its old name and id also keeps its on-disk name, because the restored
+  // group offsets and transactions refer to that on-disk name.
+  const storage = isCopy ? storageNameFor(image, topic) : { storageName: source.storageName };
+  const records: MetadataRecord[] = [
+    { kind: 'topicCreation', topicId, name, internal, ...storage },
+  ];
+  for (const [setting, value] of config)
+    records.push({ kind: 'topicSetting', topicId, name: setting, value });
+  const racks = rackPolicyOf(image, topicSettings(config, defaults.topic));
+  const free = placed.get(restoredFactor(image, source));
+  for (const [partition, before] of partitions.entries()) {
+    const replicas = defined(free?.pop(), 'the replicas of a restored partition');
+    if (!spansRacks(replicas, racks)) {
+      throw new ApiError(
+        'INVALID_REPLICATION_FACTOR',
+        `"${name}" would be restored to ${describeRackShortage(replicas, racks)}: start brokers with more values of broker.rack` +
+          ', or lower that setting with "relevo config set"',
+      );
+    }
+    const created = newPartition(image, {
+      topicId,
+      partition,
+      replicas: byLeaderRank(replicas, racks),
+    });
+    records.push(
+      { ...created, leaderEpoch: leaderEpoch(before.leaderEpoch + EPOCHS_PASSED) },
+      { kind: 'pointerChange', topicId, partition, pointer: pointers[partition] },
+    );
+  }
+  // After a restore, producers may reuse sequence numbers that occur in the restored batches. Store
+  // the backup's leader epochs, so that leaders can ignore those batches when detecting duplicates.
+  const hasProducers = isCopy || !(internal || isMirrored);
+  const afterEpochs = hasProducers
+    ? partitions.map((one) => one.leaderEpoch)
+    : lastRestoreOf(source);
+  if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
+  // A restored topic normally gets a new timeline (history id), because its offsets will be reused
+  // for other records. A mirrored topic does not: the mirror copies the same records again.
+  const timeline = isMirrored ? source.history.timeline : topic.timeline;
+  if (timeline && !internal && hasTimelines(image))
+    records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore: !isMirrored });
+  return records;
+}

@@ -1,0 +1,68 @@
+/**
+ * Marks a slow broker as degraded, which moves its leaderships to other brokers, or clears that
+ * mark. The slow broker stays in the ISRs until it has learned that it no longer leads. Otherwise
+ * the new leaders could commit records without it, while it still answers clients as the leader,
+ * with outdated end offsets (invariant P7).
+ */
+import { ApiError } from '@relevo/base/errors';
+import { registeredBroker } from './broker-removal.ts';
+import { decided } from '../commands.ts';
+import type { ClusterDefaults, Decision, DegradeBroker, Nothing } from '../commands.ts';
+import { conditionsOf } from '../leaders/elections.ts';
+import { DEGRADATION_LEVEL, METADATA_VERSION, levelOf } from '../cluster/features.ts';
+import type { BrokerImage, ClusterImage } from '../image.ts';
+import type { Degradation } from '../parts/brokers.ts';
+import type { MetadataRecord } from '../records.ts';
+import { replay } from '../replay.ts';
+import { sweep } from '../sweep.ts';
+import type { Sweep, SweepRule } from '../sweep.ts';
+
+export const BY_OPERATOR: Degradation = {
+  cause: 'operator',
+  reason: 'an operator asked for it',
+  usualMs: 0,
+  probationMs: 0,
+};
+
+export function* decideDegradation(
+  image: ClusterImage,
+  { brokerId, degradation, isAutomatic }: DegradeBroker,
+  defaults: ClusterDefaults,
+): Sweep<Decision<Nothing>> {
+  checkDegradationLevel(image);
+  const present = registeredBroker(image, brokerId).degradation;
+  if (present?.cause === degradation?.cause) return decided([]);
+  if (isAutomatic && present?.cause === 'operator') return decided([]);
+  const isAnother = degradation !== undefined && degradedBrokers(image).length > 0;
+  if (isAutomatic && isAnother) return decided([]);
+  const records: MetadataRecord[] = [{ kind: 'brokerDegradation', brokerId, degradation }];
+  const after = replay(image, records, image).image;
+  const wanted: SweepRule['wanted'] = ({ leader, isr }) =>
+    after.brokers.get(leader)?.degradation && { isr };
+  yield* sweep(after, defaults, { conditions: conditionsOf(after), wanted }, records);
+  return { records, atomic: false, response: {} };
+}
+
+export const degradedBrokers = ({ brokers }: ClusterImage): BrokerImage[] =>
+  [...brokers.values()].filter(({ degradation }) => degradation !== undefined);
+
+export const knowsDegradation = ({ features }: ClusterImage): boolean =>
+  levelOf(features, METADATA_VERSION) >= DEGRADATION_LEVEL;
+
+export function checkDegradationLevel(image: ClusterImage): void {
+  if (knowsDegradation(image)) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `degrading a broker needs ${METADATA_VERSION} ${DEGRADATION_LEVEL}: upgrade all nodes first`,
+  );
+}
+
+/** Says why a broker is degraded, and what ends that. Empty if it is not degraded. */
+export function describeDegradation({ id, degradation }: BrokerImage): string {
+  if (degradation === undefined) return '';
+  const end =
+    degradation.cause === 'operator'
+      ? `"relevo cluster degrade ${id} --end" ends that`
+      : `it returns once it has been well for ${degradation.probationMs / 1000} s`;
+  return `${degradation.reason}; ${end}`;
+}

@@ -1,0 +1,62 @@
+/** Changes users, rights and quotas. The broker that got the client's request supplies the metadata records. */
+import { ApiError } from '@relevo/base/errors';
+import type { AlterSecurity, Decision, Nothing } from '../commands.ts';
+import {
+  METADATA_VERSION,
+  MQTT_LEVEL,
+  SCHEMAS_LEVEL,
+  SECURITY_LEVEL,
+  levelOf,
+} from './features.ts';
+import type { ClusterImage } from '../image.ts';
+import type { SecurityChange } from '../parts/security.ts';
+import { validateRecord } from '../records.ts';
+import { replay } from '../replay.ts';
+
+/**
+ * Limit for the number of passwords, ACLs, members of roles and quotas together. Every node keeps
+ * them in memory.
+ */
+const ENTRIES_MAX = 200_000;
+
+/** Throws UNSUPPORTED_VERSION while some nodes know nothing of users and rights, or could not read these records. */
+export function checkSecurityLevel(
+  { features }: ClusterImage,
+  records: readonly SecurityChange[] = [],
+): void {
+  const level = levelOf(features, METADATA_VERSION);
+  const types = records.map((one) => one.kind === 'accessRule' && one.type);
+  const [what, needed] = types.includes('subject')
+    ? ['rules for subjects', SCHEMAS_LEVEL]
+    : types.includes('mqttTopic')
+      ? ['rules for MQTT', MQTT_LEVEL]
+      : ['users, rights and quotas', SECURITY_LEVEL];
+  if (level >= needed) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `${what} need ${METADATA_VERSION} ${needed}, and the cluster uses ${level}: upgrade all nodes first`,
+  );
+}
+
+export function decideAlterSecurity(
+  image: ClusterImage,
+  { id, records }: AlterSecurity,
+): Decision<Nothing> {
+  checkSecurityLevel(image, records);
+  const mark = { kind: 'appliedChange', id } as const;
+  const problem = validateRecord(mark);
+  if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
+  if (image.appliedChanges.includes(id)) return { records: [], atomic: true, response: {} };
+  const { credentials, acls, roleMembers, quotas } = replay(image, records, image).image;
+  if (credentials.size + acls.size + roleMembers.size + quotas.size > ENTRIES_MAX) {
+    throw new ApiError(
+      'INVALID_REQUEST',
+      `a cluster has at most ${ENTRIES_MAX} passwords, rules, members of roles and quotas: use prefixes and roles`,
+    );
+  }
+  const epoch = ([...image.deletedUsers.values()].at(-1) ?? 0) + 1;
+  const numbered = records.map((one) => (one.kind === 'userDeletion' ? { ...one, epoch } : one));
+  // Commit all records atomically. If only some were applied, an ALLOW ACL could take effect
+  // without the DENY ACL that restricts it.
+  return { records: [...numbered, mark], atomic: true, response: {} };
+}

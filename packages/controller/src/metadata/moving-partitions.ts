@@ -1,0 +1,32 @@
+import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
+import type { Move } from '../parts/assignment.ts';
+
+export interface MovingPartition {
+  readonly topic: StoredTopic;
+  readonly partition: number;
+  readonly placement: PartitionImage;
+  readonly move: Move;
+}
+
+/**
+ * Caches, for each topic, the partitions that are being reassigned. Successive metadata images
+ * share unchanged topic objects, so only changed topics are searched again.
+ */
+const found = new WeakMap<StoredTopic, readonly MovingPartition[]>();
+
+export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition> {
+  for (const topic of image.storedTopics.values()) {
+    const moving = found.get(topic) ?? movingIn(topic);
+    found.set(topic, moving);
+    yield* moving;
+  }
+}
+
+function movingIn(topic: StoredTopic): readonly MovingPartition[] {
+  const moving: MovingPartition[] = [];
+  topic.partitions.forEach((placement, partition) => {
+    const { move } = placement;
+    if (move !== undefined) moving.push({ topic, partition, placement, move });
+  });
+  return moving;
+}

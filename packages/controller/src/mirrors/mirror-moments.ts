@@ -1,0 +1,134 @@
+/**
+ * Stores each mirror's failover point ("moment") in the metadata. That is the latest consistent
+ * state of the source cluster that has been fully copied. A failover can roll the copy back to it.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { ClusterImage } from '../image.ts';
+import type { MomentCommit } from './mirror-changes.ts';
+import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
+import type { Cut, MirroredTopic, MirrorMoment, TopicMoment } from '../parts/mirrors.ts';
+import type { MetadataRecord } from '../records.ts';
+
+export const NO_CUT: Cut = {
+  timeMs: -1,
+  isConsistent: false,
+  ends: [],
+  stables: [],
+  committed: [],
+  timeline: undefined,
+  savedTopic: '',
+  savedRecords: 0,
+  notes: [],
+};
+
+export const NO_MOMENT: MirrorMoment = {
+  kind: 'mirrorMoment',
+  mirror: '',
+  version: 0,
+  timeMs: -1,
+  committed: [],
+  stateId: '0',
+  stateChunks: 0,
+  hasAllTopics: false,
+};
+
+/** When a failover rolls back to a time before a topic existed, these offsets truncate that topic to empty. */
+export const EMPTY_AT_MOMENT: TopicMoment = {
+  starts: [0],
+  stables: [0],
+  ends: [0],
+  isReached: true,
+};
+
+/** Builds an id for a mirror's snapshot of group state. It starts with the metadata log index, to order the ids. */
+export const stateIdAt = ({ index }: ClusterImage, unique: string): string => `${index}-${unique}`;
+
+/** Whether a mirror's snapshot of the source cluster's groups has been superseded, or its mirror was removed. */
+export function isObsoleteState(image: ClusterImage, mirror: string, stateId: string): boolean {
+  const inUse = image.mirrors.has(mirror)
+    ? (image.mirrorMoments.get(mirror) ?? NO_MOMENT).stateId
+    : stateIdAt(image, '');
+  return Number.parseInt(stateId, 10) < Number.parseInt(inUse, 10);
+}
+
+/** Returns metadata records that discard the rollback point of each mirror that no longer copies any topic. */
+export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
+  [...image.mirrorMoments.values()]
+    .filter(
+      ({ mirror, timeMs }) =>
+        timeMs >= 0 &&
+        topicsOfMirror(image, mirror).every(
+          ({ phase }) => phase === 'sealing' || phase === 'promoted',
+        ),
+    )
+    .map(({ mirror, version }) => ({
+      ...NO_MOMENT,
+      mirror,
+      version: version + 1,
+      stateId: stateIdAt(image, ''),
+    }));
+
+/**
+ * Stores a mirror's new failover point: the consistent state of the source cluster that a failover
+ * would roll back to. Throws if the request is outdated, or a failover is running.
+ */
+export function commitMoment(
+  image: ClusterImage,
+  mirror: string,
+  { moment, topics }: MomentCommit,
+): MetadataRecord[] {
+  const entries = topicsOfMirror(image, mirror);
+  const isLive = ({ topicId }: MirroredTopic): boolean => image.topicsById.has(topicId);
+  const given = new Map(topics.map((one) => [one.topicId, one.moment]));
+  // Detect a request that lowers the offsets to which a failover would truncate the topic, as a
+  // deposed mirror coordinator might send. That is unsafe, because the log may already be compacted
+  // up to the stored offsets.
+  const goesBack = ({ topicId, moment: held }: MirroredTopic): boolean => {
+    const next = given.get(topicId);
+    return (
+      next?.isReached === true && (held?.ends.some((end, at) => end > (next.ends[at] ?? 0)) ?? true)
+    );
+  };
+  if (
+    moment?.version !== (image.mirrorMoments.get(mirror) ?? NO_MOMENT).version + 1 ||
+    isObsoleteState(image, mirror, moment.stateId) ||
+    entries.some(
+      (one) => (isLive(one) && one.phase === 'rewinding') || (followsSource(one) && goesBack(one)),
+    )
+  )
+    throw new ApiError('NOT_COORDINATOR', `the moment of mirror "${mirror}" has changed meanwhile`);
+  // This cluster was the source, and is now becoming the mirror. Until it has caught up, a failover
+  // returns it to its own last state. Topics that exist only because the other cluster created them
+  // had no records in that state, so record them as empty.
+  const rejoins = ({ topicId, phase }: MirroredTopic): boolean =>
+    phase === 'rejoining' && given.has(topicId);
+  if (entries.some(rejoins))
+    for (const one of entries)
+      if (isLive(one) && one.cut === undefined) given.set(one.topicId, EMPTY_AT_MOMENT);
+  const changed = entries
+    .filter((entry) => followsSource(entry) || rejoins(entry))
+    .filter((entry) => given.has(entry.topicId) || !isLive(entry))
+    .filter((entry) => JSON.stringify(entry.moment) !== JSON.stringify(given.get(entry.topicId)));
+  return [
+    { ...moment, kind: 'mirrorMoment', mirror },
+    ...changed.map((entry) => ({ ...entry, moment: given.get(entry.topicId) })),
+  ];
+}
+
+/**
+ * Called when a mirror's topic filter changes. Marks the mirror's stored failover offsets as
+ * incomplete, because the new filter may match topics for which no offsets were recorded.
+ */
+export function selectionChanged(image: ClusterImage, mirror: string): MetadataRecord[] {
+  const moment = image.mirrorMoments.get(mirror);
+  return moment?.hasAllTopics === true ? [{ ...moment, hasAllTopics: false }] : [];
+}
+
+/** Returns the offsets to which a failover truncates a mirrored topic. The lists are empty if none are known. */
+export function cutAt(mirror: MirrorMoment | undefined, { moment }: MirroredTopic): Cut {
+  if (mirror === undefined) return NO_CUT;
+  const { timeMs, committed } = mirror;
+  if (moment?.isReached !== true) return { ...NO_CUT, timeMs };
+  const { ends, stables } = moment;
+  return { ...NO_CUT, timeMs, committed, ends, stables, isConsistent: true };
+}

@@ -1,0 +1,115 @@
+/**
+ * The settings `min.insync.racks` and `leader.preferred.racks` of a topic.
+ *
+ * The controller keeps the replicas of each partition sorted by the preference. So the first replica
+ * is still the preferred leader for elections, the balancer, metrics and Kafka's tools.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
+import type { RackRule } from '@relevo/base/in-sync';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '../cluster/features.ts';
+import type { ClusterImage, StoredTopic } from '../image.ts';
+import { removingOf, targetOf } from '../moves/moves.ts';
+import type { Assignment } from '../parts/assignment.ts';
+import type { TopicSettings } from '../settings/topic-config.ts';
+import { labelOf } from '../metadata/topic-image.ts';
+
+export interface RackPolicy extends RackRule {
+  /** The racks in which partition leaders should be (`leader.preferred.racks`), the most preferred first. */
+  readonly preferred: readonly string[];
+}
+
+export const rackPolicyOf = (
+  { brokers, features }: ClusterImage,
+  settings: TopicSettings,
+): RackPolicy => ({
+  brokers,
+  minRacks: settings.minInsyncRacks,
+  // Ignore `leader.preferred.racks` until all nodes support changing the order of a partition's
+  // replicas.
+  preferred: levelOf(features, METADATA_VERSION) < MOVES_LEVEL ? [] : preferredRacksOf(settings),
+});
+
+const preferredRacksOf = ({ leaderPreferredRacks }: TopicSettings): string[] =>
+  leaderPreferredRacks === ''
+    ? []
+    : leaderPreferredRacks.split(',').flatMap((rack) => rack.trim() || []);
+
+/**
+ * The position of the broker's rack in `leader.preferred.racks`; a lower rank makes a better
+ * leader. All racks that are not listed share the last rank.
+ */
+export function leaderRank(id: BrokerId, { preferred, brokers }: RackPolicy): number {
+  if (preferred.length === 0) return 0;
+  const rank = preferred.indexOf(brokers.get(id)?.rack ?? '');
+  return rank < 0 ? preferred.length : rank;
+}
+
+/**
+ * Sorts brokers by `leader.preferred.racks`, the best first. Those of the same rank keep their
+ * order.
+ */
+export const byLeaderRank = (ids: readonly BrokerId[], policy: RackPolicy): BrokerId[] =>
+  ids.toSorted((a, b) => leaderRank(a, policy) - leaderRank(b, policy));
+
+/**
+ * Sorts the replicas by `leader.preferred.racks`. Replicas that a running reassignment will remove
+ * stay last.
+ */
+export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): Assignment {
+  if (policy.preferred.length === 0) return assignment;
+  const { move, placedByHand } = assignment;
+  const to = byLeaderRank(targetOf(assignment), policy);
+  const replicas = [...to, ...byLeaderRank(removingOf(assignment), policy)];
+  return { replicas, move: move && { ...move, to }, placedByHand };
+}
+
+/**
+ * Returns the replica that should take over from a healthy leader, if any. That is the preferred
+ * replica or, if it may not lead, a replica whose rack comes before the leader's in
+ * `leader.preferred.racks`.
+ */
+export function handBackTarget(
+  { replicas, leader }: { readonly replicas: readonly BrokerId[]; readonly leader: BrokerId },
+  mayLead: (id: BrokerId) => boolean,
+  policy: RackPolicy | undefined,
+): BrokerId | undefined {
+  const first = replicas.find(mayLead);
+  if (first === undefined || first === leader) return undefined;
+  const isBetter = policy !== undefined && leaderRank(first, policy) < leaderRank(leader, policy);
+  return isBetter || first === replicas[0] ? first : undefined;
+}
+
+/** Throws INVALID_CONFIG if new settings name an unknown rack, or set `min.insync.racks` too high to be met. */
+export function checkRackSettings(
+  image: ClusterImage,
+  { before, after }: { readonly before: TopicSettings; readonly after: TopicSettings },
+  topic?: StoredTopic,
+): void {
+  const known = racksOf(image.brokers.keys(), image);
+  const accepted = [...known, ...preferredRacksOf(before)];
+  const refuse = (what: string): ApiError => {
+    const racks =
+      known.length === 0 ? 'no broker has a rack' : `the racks are ${known.toSorted().join(', ')}`;
+    return new ApiError(
+      'INVALID_CONFIG',
+      `${what}, but ${racks}: change it, or set broker.rack on the brokers`,
+    );
+  };
+  const unknown = preferredRacksOf(after).find((rack) => !accepted.includes(rack));
+  if (unknown !== undefined) throw refuse(`leader.preferred.racks has "${unknown.slice(0, 100)}"`);
+  if (after.minInsyncRacks <= before.minInsyncRacks) return;
+  if (after.minInsyncRacks > known.length)
+    throw refuse(`min.insync.racks is ${after.minInsyncRacks}`);
+  const policy = rackPolicyOf(image, after);
+  topic?.partitions.map(targetOf).forEach((replicas, number) => {
+    if (spansRacks(replicas, policy)) return;
+    throw new ApiError(
+      'INVALID_CONFIG',
+      `${partitionName(labelOf(topic), number)} would refuse all writes with acks=all. Its replicas span ` +
+        `${describeRackShortage(replicas, policy)}: first move or add replicas, or give that topic a lower value`,
+    );
+  });
+}
