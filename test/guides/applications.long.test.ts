@@ -95,13 +95,31 @@ followGuide('docs/programming/queues.md', async (reader) => {
   await expect.poll(() => globals.printed, WAIT).toEqual([['sent to anna as m1']]);
   await Promise.all([queue.close(), reporting]);
 
-  const deadLetters = () => valuesOf(relevo, 'emails-failed');
   await reader.upTo('queue redrive');
+  await expect.poll(() => valuesOf(relevo, 'emails-failed'), WAIT).toHaveLength(2);
+});
+
+followGuide('docs/reference/queues.md', async (reader) => {
+  const { relevo } = await reader.startCluster();
+  await createTopics(relevo, 'emails');
+  await relevo.admin.createTopic({ topic: 'emails-failed', partitions: 1 });
+  const queue = relevo.queue({ group: 'mailer', topics: ['emails'] });
+  const running = queue.run({
+    retry: { attempts: 1 },
+    deadLetterTopic: 'emails-failed',
+    handler: () => Promise.reject(new Error('status 404')),
+  });
+  await relevo.producer().send(['anna', 'ben'].map((value) => ({ topic: 'emails', value })));
+  const deadLetters = () => valuesOf(relevo, 'emails-failed');
   await expect.poll(deadLetters, WAIT).toHaveLength(2);
-  expect(await reader.upTo('$dead?')).toContain('not an address');
+
+  expect(await reader.upTo('$dead?')).toContain('status 404');
   expect(await reader.upTo('/records')).toContain('ben');
-  await reader.toTheEnd();
+  await reader.upTo('/redrive');
   await expect.poll(deadLetters, WAIT).toHaveLength(3);
+  await reader.toTheEnd();
+  expect(await reader.own('curl "$dead?group=mailer"')).not.toContain('status 404');
+  await Promise.all([queue.close(), running]);
 });
 
 followGuide('docs/programming/receipts.md', async (reader) => {
@@ -121,7 +139,7 @@ followGuide('docs/programming/transactions.md', async (reader) => {
   await reader.excerpt('listOffsets', { relevo, ...globals });
   expect(globals.printed.map(([{ offset }]) => offset)).toEqual([2, 3]);
 
-  await createTopics(relevo, 'orders', 'orders.failed', 'invoices', 'totals');
+  await createTopics(relevo, 'orders', 'orders.failed', 'invoices');
   await relevo.producer().send(['{"total":5}', '{'].map((value) => ({ topic: 'orders', value })));
   const invoiceFor = async ({ total }) => ({ cents: total });
   const processor = reader.excerpt('relevo.processor', {
@@ -133,7 +151,12 @@ followGuide('docs/programming/transactions.md', async (reader) => {
   await expect.poll(() => valuesOf(relevo, 'invoices'), WAIT).toEqual(['{"cents":5}']);
   globals.process.emit('SIGTERM');
   await processor;
+});
 
+followGuide('docs/reference/transactions.md', async (reader) => {
+  const { relevo, connect } = await reader.startCluster();
+  await createTopics(relevo, 'orders', 'totals', 'ledger');
+  await relevo.producer().send(['5', '6'].map((value) => ({ topic: 'orders', value })));
   const own = await connect();
   const sumOf = (records) => String(records.length);
   const loop = reader.excerpt('transient', { relevo: own, producer: own.producer(), sumOf });

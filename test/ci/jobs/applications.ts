@@ -23,6 +23,7 @@ export const APPLICATIONS: readonly Job[] = [
       'docs/programming/{groups,producers,queues,receipts,schedules,schemas}',
       'docs/programming/{connectors,services,streams,transactions}.md',
       'docs/{operating/admin-client,reference/streams,start/concepts}.md',
+      'docs/reference/{queues,transactions}.md',
       'packages/{client,testing}/README.md',
       'packages/client/src/{index,relevo}.ts',
     ],

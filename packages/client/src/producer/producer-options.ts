@@ -112,8 +112,7 @@ export interface ProducerOptions<Key, Value> {
   readonly idempotent?: boolean;
   /**
    * The longest time that a batch waits for more records, 0 to 60,000 ms. Default: until no other
-   * batch is in flight, and longer if the callers do not await their sends, but at most 15 ms;
-   * with acks "none" 5, and in transactions 0.
+   * batch is in flight, but at most 15 ms; with acks "none" 5, and in transactions 0.
    */
   readonly lingerMs?: number;
   /**
