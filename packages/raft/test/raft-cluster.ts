@@ -147,8 +147,16 @@ export class RaftCluster {
 
   // --------------------------------------------------------------------------------------------- Effects
 
-  /** Handles all Readies of a node as a driver would. */
+  /** Handles all Readies of a node as a driver would, and the writes that are due. Thousands may be. */
   pump(replica: Replica): void {
+    this.#takeReadies(replica);
+    while (!replica.diskHolds && (replica.writes[0]?.dueMs ?? Infinity) <= this.nowMs) {
+      this.#persistOldest(replica);
+      this.#takeReadies(replica);
+    }
+  }
+
+  #takeReadies(replica: Replica): void {
     const { node } = replica;
     if (node === undefined) return;
     for (let ready = node.ready(this.nowMs); ready !== undefined; ready = node.ready(this.nowMs)) {
@@ -166,16 +174,16 @@ export class RaftCluster {
       replica.writes.push({ ready, dueMs });
       this.checker.check(replica);
     }
-    if (!replica.diskHolds) this.#persistDue(replica);
-  }
-
-  #persistDue(replica: Replica): void {
-    const next = replica.writes[0];
-    if (next !== undefined && next.dueMs <= this.nowMs) this.persist(replica);
   }
 
   /** Makes the oldest write durable. */
   persist(replica: Replica): void {
+    if (replica.writes.length === 0) return;
+    this.#persistOldest(replica);
+    this.pump(replica);
+  }
+
+  #persistOldest(replica: Replica): void {
     const write = replica.writes.shift();
     if (write === undefined || replica.node === undefined) return;
     const { ready } = write;
@@ -190,7 +198,6 @@ export class RaftCluster {
       if (body.kind === 'voteReply' && body.granted) this.checker.voted(from, term, to);
     }
     this.#send(ready.messagesAfterPersist);
-    this.pump(replica);
   }
 
   #send(messages: readonly Message[]): void {
