@@ -94,22 +94,22 @@ const steadily: Parameters<typeof underLoad>[1] = (send, sleep) => {
   return sleep(0.5);
 };
 
-test('callers that do not wait share a batch for 1.5 round trips, but a later lone send goes at once', async () => {
+test('callers that do not wait share a batch for one round trip, and a later lone send goes at once', async () => {
   const { batches, meanMs, lastMs } = await underLoad(1, steadily);
-  expect(batches).toBeLessThan(300 / (1.5 * ACK_MS) + 3);
-  expect(meanMs).toBeLessThan(2 * ACK_MS);
+  expect(batches).toBeLessThan(300 / ACK_MS + 4);
+  expect(meanMs).toBeLessThan(1.5 * ACK_MS + 1);
   expect(lastMs).toBeLessThan(ACK_MS + 1);
 });
 
-test('a fixed linger time gets no pause', async () => {
+test('a fixed linger time does not wait for the batches in flight', async () => {
   expect((await underLoad(1, steadily, { lingerMs: 2 })).meanMs).toBeLessThan(2 + ACK_MS + 1);
 });
 
-test.each([1, 20])('%i loops that await their sends get no pause', async (callers) => {
+test.each([1, 20])('%i loops that await their sends do not linger', async (callers) => {
   expect((await underLoad(callers, (send) => send())).maxMs).toBeLessThan(ACK_MS + 1);
 });
 
-test('pauses stop for loops that await other work between their sends', async () => {
+test('loops that await other work between their sends send in every round trip', async () => {
   let count = 0;
   const { batches } = await underLoad(40, async (send, sleep) => {
     await send();

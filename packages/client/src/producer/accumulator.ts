@@ -354,7 +354,6 @@ export class Accumulator {
     deadlineMs: number | undefined,
   ): void {
     if (!this.#needsIdWriter(writer, record)) {
-      this.#linger.recordAdded();
       writer.append(record, handle, deadlineMs);
       return;
     }

@@ -4,14 +4,12 @@
  *
  * By default, batches are sent earlier if none is in flight. So a lone send is not delayed, and a
  * heavy load makes larger batches. They still wait for the end of the event-loop turn, so that code
- * which awaited the previous send can add its next record. If the callers do not await their sends,
- * the batches also wait for a `SendPause`.
+ * which awaited the previous send can add its next record.
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import type { PartitionWriter } from './partition-writer.ts';
 import type { ProducerBatch } from './producer-batch.ts';
-import { SendPause } from './send-pause.ts';
 
 interface LingeringBatch {
   readonly writer: PartitionWriter;
@@ -28,7 +26,6 @@ export class Linger {
   #dueSoon = false;
   /** The batches in flight. Once all are answered, lingering ends early. Undefined if the linger time is fixed. */
   readonly #inFlight: Set<ProducerBatch> | undefined;
-  readonly #pause: SendPause;
 
   constructor(
     ports: { readonly clock: Clock; readonly timers: Timers },
@@ -39,17 +36,11 @@ export class Linger {
     this.#timers = ports.timers;
     this.#lingerMs = lingerMs;
     this.#inFlight = isAdaptive ? new Set() : undefined;
-    this.#pause = new SendPause(ports);
-  }
-
-  recordAdded(): void {
-    if (this.#inFlight !== undefined) this.#pause.recordAdded(this.#inFlight.size > 0);
   }
 
   begin(writer: PartitionWriter, batch: ProducerBatch): void {
     this.#queue.push({ writer, batch, dueMs: batch.createdMs + this.#lingerMs });
-    const isIdle = this.#inFlight?.size === 0 && !this.#pause.isRunning;
-    if (this.#lingerMs === 0 || isIdle) this.#endSoon();
+    if (this.#lingerMs === 0 || this.#inFlight?.size === 0) this.#endSoon();
     else this.#timer ??= this.#wakeAfter(this.#lingerMs);
   }
 
@@ -58,24 +49,13 @@ export class Linger {
     const inFlight = this.#inFlight;
     if (inFlight === undefined) return;
     inFlight.add(batch);
-    this.#pause.batchSealed();
     batch.onSettled(() => {
-      this.#pause.batchSettled();
-      if (inFlight.delete(batch) && inFlight.size === 0) this.#allSettled();
+      if (inFlight.delete(batch) && inFlight.size === 0 && this.#queue.size > 0) this.#endSoon();
     });
-  }
-
-  #allSettled(): void {
-    const oldest = this.#queue.peek();
-    if (oldest === undefined) return;
-    // The queue also has batches that a flush has sent. A pause for those would delay the next send.
-    if (oldest.writer.hasOpenBatch) this.#pause.tryStart(() => this.#endSoon());
-    if (!this.#pause.isRunning) this.#endSoon();
   }
 
   /** Stops the linger timer while the producer is idle. The next batch restarts it. */
   rest(): void {
-    this.#pause.end();
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#queue.clear();
