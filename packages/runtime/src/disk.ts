@@ -40,6 +40,7 @@ import { diskErrorFrom } from './disk-error.ts';
 import { syncAll, syncData } from './file-sync.ts';
 import { newBytes } from './memory.ts';
 import { SpaceFreer } from './space-freer.ts';
+import { SyncThread } from './sync-thread.ts';
 
 const MODES = {
   create: constants.O_RDWR | constants.O_CREAT,
@@ -52,6 +53,8 @@ const IO_BYTES_MAX = 2 ** 30;
 
 /** The descriptors of all open `NodeFile`s, each with its inode once that has been looked up. */
 const openFiles = new Map<number, number | undefined>();
+
+const syncThread = new SyncThread();
 
 /** How many files of all disks of this process are open. */
 export const openFileCount = (): number => openFiles.size;
@@ -125,6 +128,11 @@ class NodeFile implements DiskFile {
 
   /** Writes, then syncs. O_DSYNC would do both in one call, but a FUSE file system may silently ignore it. */
   async writeDurably(bytes: Uint8Array, position: number): Promise<void> {
+    const fd = this.#open('write');
+    if (syncThread.accepts(bytes.length))
+      return this.#offLoop('write and sync', (settle) => {
+        syncThread.write(fd, bytes, position, settle);
+      });
     await this.writeOffLoop(bytes, position);
     await this.datasync();
   }
