@@ -203,7 +203,7 @@ async function writeOld(stage: Stage, brokers: string, records: number): Promise
 
 /** Returns the process ids, when all records are only in the store. */
 async function startTieredKafka(stage: Stage, records: number): Promise<number[]> {
-  const pids = await stage.startKafka();
+  const { pids } = await stage.startKafka();
   const { kafka } = stage;
   ends.push(() => kafka.stop());
   await writeOld(stage, kafka.bootstrap, records);

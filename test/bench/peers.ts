@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- peers [--quick] [--rounds N] [--clusters N] [--warm-ups N] [--only ROW,…] [--json FILE]
  * [--strict] [--required] [--before COMMIT|DIR] [--systems sdk,java,os,kafka,fsync]
- * [--headline] [--warm-tools] [--commits-per-s 500] [--gib 20]`
+ * [--headline] [--tls] [--warm-tools] [--commits-per-s 500] [--gib 20]`
  *
  * Compares Relevo with Apache Kafka, with another commit and with bare Node.js programs in the same
  * run. The systems of a row run at the same time, but only one has work, and the order changes from
@@ -12,7 +12,7 @@
  * that need it are skipped; with --required or CI=true this is a failure. A missed bar is only a
  * failure with --strict.
  */
-import { chosen } from '../lib/command.ts';
+import { chosen, refuse } from '../lib/command.ts';
 import { compared, type Comparison } from './comparison.ts';
 import { assertRoom } from './disk.ts';
 import { installKafka } from './kafka.ts';
@@ -24,6 +24,7 @@ import { LIBRDKAFKA_ROWS } from './peers/librdkafka-rows.ts';
 import { LIMIT_ROWS, ONE_BROKER_ROWS } from './peers/limit-rows.ts';
 import { NODE_ROWS } from './peers/node-rows.ts';
 import { options, rounds, storedGib, warmUps } from './peers/options.ts';
+import { createTls } from './peers/tls.ts';
 import { Stage, type Plan } from './peers/stage.ts';
 import { FEW_PARTITIONS, STEADY_ROWS } from './peers/steady-rows.ts';
 import { STORED_ROWS } from './peers/stored-rows.ts';
@@ -48,16 +49,19 @@ const asked = new Set(chosen('row', options.only, known).map(([name]) => name));
 const isAsked = (plan: Plan): boolean => Object.keys(plan).some((name) => asked.has(name));
 
 export function run(): Promise<boolean> {
+  if (options.tls && [...asked].some((name) => !(name in JAVA_ROWS)))
+    refuse(`--tls works only with these rows: ${Object.keys(JAVA_ROWS).join(', ')}`);
   if (isAsked(STEADY_ROWS)) asked.add(FEW_PARTITIONS);
   if (isAsked(STORED_ROWS)) assertRoom(1.3 * storedGib + 1);
   return compared(options, async (comparison) => {
     const needsKafka = NEED_KAFKA.some(isAsked);
-    const kafka = needsKafka ? installKafka([], { isQuick: options.quick }) : undefined;
+    const tls = options.tls ? await createTls() : undefined;
+    const kafka = needsKafka ? installKafka(tls?.kafka, { isQuick: options.quick }) : undefined;
     const beforeRoot = USE_BEFORE.some(isAsked) ? await workspaceOf(options.before) : undefined;
     const plans = PLANS.filter((plan) => kafka !== undefined || !NEED_KAFKA.includes(plan));
     // Starting clusters is most of the work of a quick run, so there all rows share them.
     for (const plan of options.quick ? [Object.assign({}, ...plans)] : plans) {
-      const stage = new Stage(kafka, beforeRoot);
+      const stage = new Stage(kafka, beforeRoot, tls);
       try {
         await measure(plan, stage, comparison);
       } finally {

@@ -47,6 +47,16 @@ class LatencyLoad {
     System.exit(0);
   }
 
+  /** The settings of a client. If the addresses start with `SSL://`, it trusts the PEM file that the property `ca` names. */
+  static Map<String, Object> settings(String brokers, Map<String, Object> own) {
+    var all = new HashMap<>(own);
+    all.put("bootstrap.servers", brokers);
+    if (brokers.startsWith("SSL://")) {
+      all.putAll(Map.of("security.protocol", "SSL", "ssl.truststore.type", "PEM", "ssl.truststore.location", System.getProperty("ca")));
+    }
+    return all;
+  }
+
   static String percentiles(long[] ns) {
     var sorted = Arrays.stream(ns).sorted().toArray();
     return "\"p50Ms\":" + sorted[sorted.length / 2] / 1e6 + ",\"p99Ms\":" + sorted[sorted.length * 99 / 100] / 1e6;
@@ -54,8 +64,8 @@ class LatencyLoad {
 
   /** Works like Kafka's tool EndToEndLatency, which prints only whole milliseconds. */
   static long[] endToEnd(String brokers, String topic, int records, int bytes) throws Exception {
-    var writing = Map.<String, Object>of("bootstrap.servers", brokers, "acks", "all", "linger.ms", "0");
-    var reading = Map.<String, Object>of("bootstrap.servers", brokers, "fetch.max.wait.ms", "0");
+    var writing = settings(brokers, Map.of("acks", "all", "linger.ms", "0"));
+    var reading = settings(brokers, Map.of("fetch.max.wait.ms", "0"));
     try (var producer = new KafkaProducer<>(writing, new ByteArraySerializer(), new ByteArraySerializer());
         var consumer = new KafkaConsumer<>(reading, BYTES, BYTES)) {
       var all = consumer.partitionsFor(topic).stream().map(at -> new TopicPartition(topic, at.partition())).toList();
@@ -83,7 +93,7 @@ class LatencyLoad {
   static long[] commits(String brokers, String topic, int requests, int offsets, int perS) throws Exception {
     var consumers = COMMITTERS.computeIfAbsent(brokers, key -> new ArrayList<>());
     while (consumers.size() < GROUPS) {
-      var settings = Map.<String, Object>of("bootstrap.servers", brokers, "group.id", "committer-" + consumers.size());
+      var settings = settings(brokers, Map.of("group.id", "committer-" + consumers.size()));
       consumers.add(new KafkaConsumer<>(settings, BYTES, BYTES));
     }
     var ns = new long[requests];

@@ -18,8 +18,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * Runs Kafka's clients in one JVM that stays warm. Each line of its input is `BROKERS TOPIC` and a load,
  * and is answered with a line of JSON. The loads are `produce MS RECORDS BYTES BATCH_BYTES` (until either limit),
- * `follow` (the same with a consumer at the end), `consume RECORDS TIMES`, `groups RECORDS GROUPS`, `end-to-end RECORDS BYTES`
- * and `transactions MS`. `leaders` only waits until every partition's leader answers.
+ * `follow` (the same with a consumer at the end), `consume RECORDS TIMES`, `groups RECORDS GROUPS`, `end-to-end RECORDS BYTES`,
+ * `one-at-a-time MS BYTES` and `transactions MS`. `leaders` only waits until every partition's leader answers.
  */
 class RateLoad {
   record Writes(long ms, long records, int bytes, int batchBytes) {
@@ -52,6 +52,7 @@ class RateLoad {
     return switch (load) {
       case "produce" -> rate(produce(new Writes(input)));
       case "follow" -> follow(new Writes(input));
+      case "one-at-a-time" -> oneAtATime(input.nextLong(), input.nextInt());
       case "consume" -> consume(input.nextLong(), input.nextInt());
       case "groups" -> groups(input.nextLong(), input.nextInt());
       case "end-to-end" -> LatencyLoad.percentiles(LatencyLoad.endToEnd(brokers, topic, input.nextInt(), input.nextInt()));
@@ -82,7 +83,7 @@ class RateLoad {
     var value = new byte[writes.bytes];
     new Random(1).nextBytes(value);
     var failure = new AtomicReference<Exception>();
-    var settings = Map.<String, Object>of("bootstrap.servers", brokers, "batch.size", writes.batchBytes);
+    var settings = LatencyLoad.settings(brokers, Map.of("batch.size", writes.batchBytes));
     long sent = 0;
     try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
       int partitions = producer.partitionsFor(topic).size();
@@ -95,6 +96,20 @@ class RateLoad {
     }
     if (failure.get() != null) throw failure.get();
     return sent;
+  }
+
+  /** Sends each record when the one before is acknowledged. */
+  String oneAtATime(long ms, int bytes) throws Exception {
+    var record = new ProducerRecord<byte[], byte[]>(topic, new byte[bytes]);
+    var settings = LatencyLoad.settings(brokers, Map.of("linger.ms", 0));
+    try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+      // The first send also connects, and gets the producer's id.
+      producer.send(record).get();
+      startNs = System.nanoTime();
+      long sent = 0;
+      for (; System.nanoTime() - startNs < ms * 1_000_000; sent++) producer.send(record).get();
+      return rate(sent);
+    }
   }
 
   String follow(Writes writes) throws Exception {
@@ -111,7 +126,7 @@ class RateLoad {
 
   /** One transaction after the other, each with 10 records of 100 bytes over all partitions. */
   String transactions(long ms) {
-    var settings = Map.<String, Object>of("bootstrap.servers", brokers, "transactional.id", topic);
+    var settings = LatencyLoad.settings(brokers, Map.of("transactional.id", topic));
     try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
       producer.initTransactions();
       int partitions = producer.partitionsFor(topic).size();
@@ -162,7 +177,7 @@ class RateLoad {
 
   /** The receive buffer is that of Kafka's own consumer benchmark. A short wait keeps the end of a log from stalling a pass. */
   KafkaConsumer<byte[], byte[]> consumer() {
-    var settings = Map.<String, Object>of("bootstrap.servers", brokers, "receive.buffer.bytes", 2 << 20, "fetch.max.wait.ms", 20);
+    var settings = LatencyLoad.settings(brokers, Map.of("receive.buffer.bytes", 2 << 20, "fetch.max.wait.ms", 20));
     var consumer = new KafkaConsumer<>(settings, LatencyLoad.BYTES, LatencyLoad.BYTES);
     consumer.assign(consumer.partitionsFor(topic).stream().map(at -> new TopicPartition(topic, at.partition())).toList());
     return consumer;

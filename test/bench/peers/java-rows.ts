@@ -83,6 +83,12 @@ const ROWS: Readonly<Record<string, JavaRow>> = {
       { ...shown(figure, 'Kafka'), system: NO_FSYNC },
     ]),
   },
+  'java-one-at-a-time': {
+    partitions: 1,
+    valueBytes: LATENCY_RECORD_BYTES,
+    load: `one-at-a-time ${sized(2000)} ${LATENCY_RECORD_BYTES}`,
+    bars: rateBars(shown(RATE, 'Kafka')),
+  },
   'java-300-partitions': {
     partitions: 300,
     valueBytes: 200,
@@ -106,13 +112,15 @@ export const JAVA_ROWS: Plan = Object.fromEntries(
 
 interface Brokers {
   readonly kafka: string;
+  /** With `--tls`, the addresses for the load. Topics are still created and deleted without TLS. */
+  readonly secureKafka?: string | undefined;
   readonly pids: readonly number[];
 }
 
 const rateLoad = shared((stage) => stage.startJava('RateLoad'));
 
 async function newTopic(stage: Stage, brokers: Brokers, numPartitions = PARTITIONS, settings = {}) {
-  const { kafka, pids } = brokers;
+  const { kafka, secureKafka = kafka, pids } = brokers;
   const [java, topic] = [await rateLoad(stage), randomUUID()];
   const configs = Object.entries<string>(settings).map(([name, value]) => ({ name, value }));
   await createTopic(kafka, {
@@ -126,7 +134,7 @@ async function newTopic(stage: Stage, brokers: Brokers, numPartitions = PARTITIO
   await java.ask(`${kafka} ${topic} leaders`);
   return {
     async run(load: string, valueBytes = KIB): Promise<Figures> {
-      const ask = async () => JSON.parse(await java.ask(`${kafka} ${topic} ${load}`));
+      const ask = async () => JSON.parse(await java.ask(`${secureKafka} ${topic} ${load}`));
       const { records, ...figures } = await withCpu(pids, ask);
       const cost = records > 0 && {
         cpuUsPerRecord: (figures.cpuS * 1e6) / records,

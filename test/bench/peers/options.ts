@@ -21,12 +21,20 @@ const QUICK = [
   ...['--warm-tools', '--systems', 'sdk,java', '--only'],
   'java-end-to-end,java-followed,node-consume,librdkafka,produce-1k-rf3,commits,one-broker,limit,steady-3',
 ];
+
+/** What `--tls` starts with. */
+const TLS = [
+  ...['--systems', 'java,kafka', '--only'],
+  'java-1k,java-consume,java-one-at-a-time,java-defaults',
+];
 const given = process.argv.slice(2);
 
 export const { values: options } = parseArgs({
-  args: [...(given.includes('--quick') ? QUICK : []), ...given].flatMap((argument) =>
-    argument === '--headline' ? HEADLINE : argument,
-  ),
+  args: [
+    ...(given.includes('--quick') ? QUICK : []),
+    ...(given.includes('--tls') ? TLS : []),
+    ...given,
+  ].flatMap((argument) => (argument === '--headline' ? HEADLINE : argument)),
   options: {
     quick: { type: 'boolean', default: false },
     rounds: { type: 'string' },
@@ -38,6 +46,7 @@ export const { values: options } = parseArgs({
     required: { type: 'boolean', default: false },
     before: { type: 'string' },
     systems: { type: 'string' },
+    tls: { type: 'boolean', default: false },
     'warm-tools': { type: 'boolean', default: false },
     'commits-per-s': { type: 'string', default: '500' },
     gib: { type: 'string', default: '20' },

@@ -7,6 +7,7 @@ import { at, cliBench } from '../programs.ts';
 import { KIB, LATENCY_RECORD_BYTES, PARTITIONS } from '../systems.ts';
 import type { Load, System } from '../systems.ts';
 import { untilQuiet, withCpu } from './cost.ts';
+import type { Tls } from './tls.ts';
 
 const TOPIC_TO_READ = 'read';
 
@@ -15,12 +16,17 @@ export class RelevoSystem implements System {
   readonly cluster: TestCluster;
   /** The addresses for clients of the Kafka protocol. */
   readonly kafka: string;
+  /** The same with TLS, if the cluster has it. */
+  readonly secureKafka: string | undefined;
   #isFilled = false;
   #topics = 0;
 
-  private constructor(cluster: TestCluster, kafka: string) {
+  private constructor(cluster: TestCluster, hasTls: boolean) {
+    const addresses = (listener: string): string[] =>
+      cluster.brokers.map(({ id }) => cluster.addressOf(id, listener));
     this.cluster = cluster;
-    this.kafka = kafka;
+    this.kafka = addresses('kafka').join(',');
+    this.secureKafka = hasTls ? `SSL://${addresses('secure-kafka').join(',SSL://')}` : undefined;
   }
 
   get pids(): readonly number[] {
@@ -28,28 +34,28 @@ export class RelevoSystem implements System {
   }
 
   /** `root` is a workspace that is built. */
-  static async start(root: string, brokers = 3): Promise<RelevoSystem> {
+  static async start(root: string, brokers = 3, tls?: Tls): Promise<RelevoSystem> {
     const cli = join(root, 'packages/cli/bin/launch.cjs');
     const knowsKafka = servesKafka(root);
     // The workspace may be of an earlier release, which has the file in another folder.
     const knowsUndo = ['topics/purge-policy.ts', 'purge-policy.ts'].some((file) =>
       existsSync(join(root, 'packages/controller/src', file)),
     );
-    const kafka: string[] = [];
     const cluster = await TestCluster.start({
       brokers,
       cli,
       ownSessions: true,
-      listeners: ['kafka'],
+      listeners: ['kafka', 'secure-kafka'],
       // Kafka's clients cannot purge, and the topics of earlier rounds must not fill the disk.
-      settings: knowsUndo ? { 'deleted.topic.retention.ms': 0 } : {},
+      settings: { ...(knowsUndo && { 'deleted.topic.retention.ms': 0 }), ...tls?.relevo },
       // TestCluster opens this listener only for brokers of its own version.
       settingsOf: (id, addressOf) => {
-        kafka.push(addressOf(id, 'kafka'));
-        return knowsKafka ? { 'listener.kafka': addressOf(id, 'kafka') } : {};
+        const [plain, secure] = [addressOf(id, 'kafka'), addressOf(id, 'secure-kafka')];
+        if (tls !== undefined) return { 'listener.kafka': `PLAINTEXT://${plain},SSL://${secure}` };
+        return knowsKafka ? { 'listener.kafka': plain } : {};
       },
     });
-    return new RelevoSystem(cluster, kafka.join(','));
+    return new RelevoSystem(cluster, tls !== undefined);
   }
 
   /** `options` are for `relevo bench produce`. */

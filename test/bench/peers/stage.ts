@@ -4,10 +4,12 @@ import { assert } from '@relevo/base/assert';
 import type { Figures } from '../../lib/figures.ts';
 import { LineProcess } from '../../lib/line-process.ts';
 import { ROOT } from '../../lib/paths.ts';
+import { freePorts } from '../../lib/ports.ts';
 import { startNatsCluster } from '../../lib/servers/nats.ts';
 import type { Row, Run } from '../comparison.ts';
 import { QUICK_JVM, type KafkaCluster } from '../kafka.ts';
 import { RelevoSystem } from './relevo-system.ts';
+import type { Tls } from './tls.ts';
 
 const JAVA_SOURCES = [
   'test/bench/java/LatencyLoad.java',
@@ -29,11 +31,13 @@ export class Stage {
   /** The built workspace of `--before`. */
   readonly beforeRoot: string | undefined;
   readonly #kafka: KafkaCluster | undefined;
+  readonly #tls: Tls | undefined;
   #degradation: object | undefined;
   readonly #ends: (() => Promise<void> | void)[] = [];
   #classPath: string | undefined;
 
-  constructor(kafka: KafkaCluster | undefined, beforeRoot: string | undefined) {
+  constructor(kafka: KafkaCluster | undefined, beforeRoot: string | undefined, tls?: Tls) {
+    this.#tls = tls;
     this.#kafka = kafka;
     this.beforeRoot = beforeRoot;
   }
@@ -43,16 +47,21 @@ export class Stage {
     return this.#kafka;
   }
 
-  /** Returns the process ids. */
-  async startKafka(): Promise<number[]> {
+  async startKafka(): Promise<{ pids: number[]; kafka: string; secureKafka: string | undefined }> {
     this.#ends.push(() => this.kafka.stop());
     const ids = this.kafka.isQuick ? [1] : [1, 2, 3];
-    await this.kafka.start(ids.length);
-    return ids.flatMap((id) => this.kafka.broker(id).pid() ?? []);
+    const listeners =
+      this.#tls && (await freePorts(ids.length)).map((port) => `SSL://127.0.0.1:${port}`);
+    await this.kafka.start(ids.length, { listeners: listeners ?? [] });
+    return {
+      pids: ids.flatMap((id) => this.kafka.broker(id).pid() ?? []),
+      kafka: this.kafka.bootstrap,
+      secureKafka: listeners?.join(','),
+    };
   }
 
   async startRelevo(root = ROOT, brokers = 3): Promise<RelevoSystem> {
-    const system = await RelevoSystem.start(root, brokers);
+    const system = await RelevoSystem.start(root, brokers, this.#tls);
     this.#ends.push(async () => {
       const lines = system.cluster.brokers.flatMap((broker) => broker.logLines());
       this.#degradation ??= lines.find(({ event }) => event === 'broker degraded');
@@ -73,7 +82,11 @@ export class Stage {
 
   async startJava(main: string, ...args: string[]): Promise<LineProcess> {
     this.#classPath ??= await this.kafka.compile(...JAVA_SOURCES.map((file) => join(ROOT, file)));
-    const jvm = [...JAVA_OPTIONS, ...(this.kafka.isQuick ? QUICK_JVM : [])];
+    const jvm = [
+      ...JAVA_OPTIONS,
+      ...(this.kafka.isQuick ? QUICK_JVM : []),
+      ...(this.#tls?.java ?? []),
+    ];
     return this.start('java', [...jvm, '-cp', this.#classPath, main, ...args]);
   }
 
@@ -112,10 +125,7 @@ export function shared<Value>(start: (stage: Stage) => Promise<Value>): typeof s
 
 export const ownVersion = shared((stage) => stage.startRelevo());
 
-export const kafkaBrokers = shared(async (stage) => ({
-  pids: await stage.startKafka(),
-  kafka: stage.kafka.bootstrap,
-}));
+export const kafkaBrokers = shared((stage) => stage.startKafka());
 
 /** This version, and with `--before` the other one. */
 export const versions = shared<Record<string, RelevoSystem>>(async (stage) => ({

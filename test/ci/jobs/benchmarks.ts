@@ -46,7 +46,7 @@ export const BENCHMARKS: readonly Job[] = [
     about: ['packages/services/src/core/{overloads,produce-window}'],
     needs: ['python'],
   }),
-  benchmarks('kafka', [90, 1], ['peers', 'mirror'], {
+  benchmarks('kafka', [150, 1], ['peers', 'peers --tls', 'mirror'], {
     about: ['test/bench/{java/,committers,other-commit}'],
     needs: ['java', 'python'],
   }),
