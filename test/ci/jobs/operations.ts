@@ -108,6 +108,14 @@ export const OPERATIONS: readonly Job[] = [
   tests('long-limits', [220, 1.2], 'long test/cluster/limits/{largest,memory-cap}', {
     about: [...MEMORY, 'packages/{base/src/limits,services/src/core/request-limits}'],
   }),
+  tests('long-shared-disk', [70, 'all'], 'long test/cluster/limits/shared-disk', {
+    about: [
+      'packages/controller/src/brokers/{slow-brokers,latency-history}',
+      'packages/node/src/{controller/degradations,lifecycle/disk-health-check}',
+      'test/cluster/limits/shared-disk',
+    ],
+    needs: ['cc'],
+  }),
   stress('stress-idle', [25, 'all'], '--quick --only idle,followers', {
     about: ['packages/runtime/src/{client-limits,shared-port}', 'test/faults/stress/{main,idle}'],
   }),

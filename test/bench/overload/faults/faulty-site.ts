@@ -1,5 +1,4 @@
 /** Three brokers with their default settings, of which one can be given a fault. */
-import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { Relevo } from '@relevo/client';
@@ -16,6 +15,7 @@ import { incidentsOf } from '../relevo-site.ts';
 import type { Topics } from '../rows.ts';
 import type { Site } from '../site.ts';
 import { Links, sourceOf } from './links.ts';
+import { compilePreload } from './preload.ts';
 import type { FaultRow } from './rows.ts';
 
 const IDS = [1, 2, 3];
@@ -111,17 +111,8 @@ const metricsOf = async ({ httpAddress }: BrokerProcess): Promise<string> =>
   (await fetch(`http://${httpAddress}/metrics`)).text();
 
 function startPreloaded({ directory, brokers }: TestCluster): { control: string; blocked: string } {
-  const [library, control, blocked] = ['preload.so', 'control', 'blocked'].map((name) =>
-    join(directory, name),
-  );
-  execFileSync('cc', [
-    '-shared',
-    '-fPIC',
-    '-o',
-    library,
-    join(import.meta.dirname, 'preload.c'),
-    '-ldl',
-  ]);
+  const library = compilePreload(directory);
+  const [control, blocked] = ['control', 'blocked'].map((name) => join(directory, name));
   writeFileSync(blocked, '');
   const { env } = process;
   for (const broker of brokers) {
