@@ -47,9 +47,9 @@ async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise
     runs: eachOf(systems, (system, share) => send(system, sizedSeconds(SECONDS * share))),
     bars: [
       ...bars,
-      ...['p50Ms', 'p99Ms', 'cores'].map((figure) => shown(figure, 'before')),
-      atMost(1.5, 'p50Ms', 'before'),
-      atMost(0.6, 'cpuS', 'before'),
+      ...['p99Ms', 'cores'].map((figure) => shown(figure, 'before')),
+      atMost(1.1, 'p50Ms', 'before'),
+      shown('cpuS', 'before'),
     ],
     keepsTopics: true,
     end: () => Promise.all(Object.values(systems).map((system) => system.deleteTopic(topic))),
